@@ -101,11 +101,11 @@ impl Core {
     /// left alone: an old message that arrives again must not cut off what came after it.
     fn append_missing(&mut self, entries: Vec<Entry>) -> Result<(), Violation> {
         let floor = self.log.floor().index;
-        let unknown = |entry: &Entry| entry.index >= floor && !self.log.holds(entry.id());
-        let Some(known) = entries.iter().position(unknown) else {
+        let is_missing = |entry: &Entry| entry.index >= floor && !self.log.holds(entry.id());
+        let Some(first_missing) = entries.iter().position(is_missing) else {
             return Ok(());
         };
-        let first = entries[known].id();
+        let first = entries[first_missing].id();
         if first.index <= self.commit {
             let own = self.log.term_at(first.index);
             return violation!(
@@ -115,7 +115,7 @@ impl Core {
         if first.index <= self.log.last().index {
             self.truncate(first.index);
         }
-        for entry in entries.into_iter().skip(known) {
+        for entry in entries.into_iter().skip(first_missing) {
             self.append(entry)?;
         }
         Ok(())
@@ -124,14 +124,14 @@ impl Core {
 
 /// Whether the entries follow `prev` without a gap, in terms that a leader of `term` may hold.
 fn is_well_formed(prev: LogId, entries: &[Entry], term: Term) -> bool {
-    let mut before = prev;
+    let mut previous = prev;
     let follows = entries.iter().all(|entry| {
         let id = entry.id();
-        let follows = before.index.checked_add(1) == Some(id.index) && id.term >= before.term;
-        before = id;
+        let follows = previous.index.checked_add(1) == Some(id.index) && id.term >= previous.term;
+        previous = id;
         follows
     });
-    follows && before.term <= term && before.index < Index::MAX
+    follows && previous.term <= term && previous.index < Index::MAX
 }
 
 #[cfg(test)]

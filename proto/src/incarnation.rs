@@ -20,10 +20,12 @@ use crate::core::Core;
 use crate::{Envelope, Message, Raft, Term};
 
 impl Raft {
-    /// Whether this message, which is addressed to another replica of this node, proves that this
-    /// replica will never count again. The driver may then delete its log and start the other one
-    /// with an empty log. The new replica takes over term and vote, so that the node never votes
-    /// twice in a term. No tombstone is left, since nobody removed this replica.
+    /// Returns true if `envelope`, which is addressed to another replica on this node, proves that this replica is
+    /// obsolete.
+    ///
+    /// The driver may then delete this replica's log and start the addressed replica with an empty log. The new replica
+    /// inherits the term and vote, so that the node never votes twice in a term. No tombstone is left, because no
+    /// configuration removed this replica.
     pub fn gives_way_to(&self, envelope: &Envelope) -> bool {
         let (own, to) = (self.core.id(), envelope.to);
         let other = to.node == own.node && to.born != own.born;
@@ -31,7 +33,8 @@ impl Raft {
             return false;
         }
         let known = (self.core.added_in().unwrap_or(self.core.known_in), own.born);
-        evidence(envelope.term, &envelope.message).is_some_and(|term| (term, to.born) > known)
+        membership_term(envelope.term, &envelope.message)
+            .is_some_and(|term| (term, to.born) > known)
     }
 
     /// Gives a new replica the message that proved its predecessor obsolete.
@@ -40,7 +43,8 @@ impl Raft {
     /// the term of every log that could name a successor.
     pub fn note_succession(&mut self, proof: &Envelope) {
         debug_assert_eq!(proof.to, self.core.id());
-        self.core.known_in = evidence(proof.term, &proof.message).unwrap_or(self.core.known_in);
+        self.core.known_in =
+            membership_term(proof.term, &proof.message).unwrap_or(self.core.known_in);
         // The driver may have stored the term of the proof together with the replica.
         self.core.is_known_in_stored = self.core.known_in < self.core.term();
     }
@@ -66,7 +70,7 @@ impl Raft {
 impl Envelope {
     /// Returns the term of a log that has the addressee as a member, if the message proves that there is such a log.
     pub fn addressee_known_in(&self) -> Option<Term> {
-        evidence(self.term, &self.message)
+        membership_term(self.term, &self.message)
     }
 }
 
@@ -79,9 +83,10 @@ impl Core {
         adds.then(|| self.log.term_at(at)).flatten()
     }
 
-    /// Updates `known_in` from a message addressed to this replica.
+    /// Updates `known_in`, the latest term in which this replica is known to be a member, from a message addressed to
+    /// it.
     pub(crate) fn record_incarnation(&mut self, term: Term, message: &Message) {
-        if let Some(term) = evidence(term, message)
+        if let Some(term) = membership_term(term, message)
             && self.added_in().is_none()
         {
             if term > self.known_in {
@@ -94,7 +99,7 @@ impl Core {
 
 /// Returns the term of a leader whose log has, or had in that term, the recipient as a member. A candidate's log is a
 /// prefix of the log of the leader that wrote its last entry.
-fn evidence(term: Term, message: &Message) -> Option<Term> {
+fn membership_term(term: Term, message: &Message) -> Option<Term> {
     match message {
         Message::Append { .. }
         | Message::Heartbeat { .. }

@@ -43,15 +43,15 @@ pub(crate) struct Leader {
     pub(crate) lease_revoked: bool,
     /// The oldest pending write at the last quorum check. If it is still pending at the next check, the disk has
     /// stalled.
-    stalled: Option<PersistId>,
+    oldest_write_at_last_check: Option<PersistId>,
 }
 
 impl Leader {
     pub(crate) fn new(core: &Core) -> Self {
         let last = core.log.last().index;
-        let now = core.log.configuration();
-        let peers = now.members().into_iter().filter(|id| *id != core.id());
-        let progress = |id| (id, Progress::new(last, now.is_witness(id)));
+        let current = core.log.configuration();
+        let peers = current.members().into_iter().filter(|id| *id != core.id());
+        let progress = |id| (id, Progress::new(last, current.is_witness(id)));
         Self {
             peers: peers.map(progress).collect(),
             departing: false,
@@ -62,7 +62,7 @@ impl Leader {
             idle: 0,
             quiet: false,
             lease_revoked: false,
-            stalled: None,
+            oldest_write_at_last_check: None,
         }
     }
 
@@ -151,8 +151,9 @@ impl Leader {
         };
         let has_quorum = vote_result(core.log.configuration(), active) == VoteResult::Won;
         let oldest = core.writes.oldest();
-        let disk_stalled = oldest.is_some() && oldest == self.stalled && !self.peers.is_empty();
-        self.stalled = oldest;
+        let disk_stalled =
+            oldest.is_some() && oldest == self.oldest_write_at_last_check && !self.peers.is_empty();
+        self.oldest_write_at_last_check = oldest;
         self.peers.values_mut().for_each(Progress::begin_period);
         !core.config.check_quorum || (has_quorum && !disk_stalled)
     }

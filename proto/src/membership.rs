@@ -1,8 +1,8 @@
-//! Membership changes on their way through the log (thesis §4).
+//! Appends and completes membership changes (thesis §4).
 //!
-//! A configuration is in force as soon as it is in the log, committed or not, and is rolled back if
-//! its entry is overwritten. What cannot be undone waits until the entry is committed: to forget a
-//! member, to leave a joint configuration, to step down as a removed leader.
+//! A configuration takes effect as soon as it is in the log, committed or not, and is rolled back if its entry is
+//! overwritten. Irreversible steps therefore wait until the entry is committed: forgetting a member, leaving a joint
+//! configuration, and stepping down as a removed leader.
 
 use bytes::Bytes;
 
@@ -96,8 +96,8 @@ impl Leader {
         core: &Core,
         change: &ConfigurationChange,
     ) -> Result<Configuration, RefuseReason> {
-        let now = core.log.configuration();
-        let actual = now.index;
+        let current = core.log.configuration();
+        let actual = current.index;
         if let Some(expected) = change.expect.filter(|expected| *expected != actual) {
             let changed = ChangeRefusal::Changed { expected, actual };
             return Err(RefuseReason::Change(changed));
@@ -117,9 +117,10 @@ impl Leader {
         }
         let mut index = core.log.last().index + 1;
         if core.config.witnesses_born_apart {
-            index = births::index_for(index, now, &change.changes).map_err(RefuseReason::Change)?;
+            index =
+                births::index_for(index, current, &change.changes).map_err(RefuseReason::Change)?;
         }
-        let next = now.change(index, &change.changes, change.transition);
+        let next = current.change(index, &change.changes, change.transition);
         let next = next.map_err(RefuseReason::Change)?;
         // Refuse a configuration that spans too few zones. It would take effect at once, and neither it nor any later
         // entry could be committed.
@@ -160,14 +161,14 @@ impl Leader {
 
     /// Leaves a committed joint configuration that has `auto_leave` set, even if another leader entered it.
     fn leave_joint(&mut self, core: &mut Core) -> Result<(), Violation> {
-        let now = core.log.configuration();
-        let due = now.is_joint() && now.auto_leave && now.index <= core.commit;
+        let current = core.log.configuration();
+        let due = current.is_joint() && current.auto_leave && current.index <= core.commit;
         // A new entry would delay a transfer, because the target has to receive it first.
-        let later = self.is_transferring() || core.writes.is_full();
-        if !due || later || !self.has_committed_in_term(core) {
+        let must_defer = self.is_transferring() || core.writes.is_full();
+        if !due || must_defer || !self.has_committed_in_term(core) {
             return Ok(());
         }
-        match now.leave_joint(core.log.last().index + 1) {
+        match current.leave_joint(core.log.last().index + 1) {
             Ok(next) => self.append_configuration(core, &next),
             Err(_) => Ok(()),
         }
@@ -183,8 +184,8 @@ impl Leader {
         let notified = |peer: &Progress| peer.matched.min(peer.sent_commit) >= committed;
         self.peers
             .retain(|id, peer| !notified(peer) || core.is_current_or_committed_member(*id));
-        let now = core.log.configuration();
-        self.departing = !self.peers.keys().all(|id| now.is_member(*id));
+        let current = core.log.configuration();
+        self.departing = !self.peers.keys().all(|id| current.is_member(*id));
     }
 
     pub(crate) fn drop_removed_peers(&mut self, core: &Core) {
@@ -197,8 +198,8 @@ impl Leader {
     /// Returns whether the current configuration is committed and has this leader as neither an incoming nor an
     /// outgoing voter.
     fn is_removed(&self, core: &Core) -> bool {
-        let now = core.log.configuration();
-        !now.is_voter(core.id()) && now.index <= core.commit
+        let current = core.log.configuration();
+        !current.is_voter(core.id()) && current.index <= core.commit
     }
 
     /// Tells the most suitable voter to campaign immediately, which saves an election timeout.

@@ -141,9 +141,10 @@ impl Progress {
         }
     }
 
-    /// The snapshot transfer ended, and the next probe asks for the snapshot's last entry, also if
-    /// the transfer failed. A peer that has all of the snapshot in its log refuses the file; if the
-    /// probe began below, the peer would be offered the snapshot again and again.
+    /// Handles the end of a snapshot transfer by probing at the snapshot's last entry, even if the transfer failed.
+    ///
+    /// A peer whose log already covers the snapshot refuses the file. Probing at a lower index would offer it the same
+    /// snapshot forever.
     pub(crate) fn on_snapshot_sent(&mut self) {
         if let ReplicationMode::Snapshot { last } = self.mode {
             self.probe(true);

@@ -32,13 +32,13 @@ impl Raft {
     /// Leaves quiescence on receiving a message, except for `Quiesce` and late acknowledgements.
     pub(crate) fn wake_for(&mut self, from: ReplicaId, message: &Message) {
         self.core.down.remove(&from.node);
-        let late = matches!(
+        let is_acknowledgement = matches!(
             message,
             Message::HeartbeatReply { .. } | Message::AppendReply(AppendOutcome::Matched { .. })
         );
         match (&mut self.state, message) {
             (_, Message::Quiesce { .. }) => {}
-            (State::Leader(leader), _) if leader.quiet && late => {}
+            (State::Leader(leader), _) if leader.quiet && is_acknowledgement => {}
             (State::Leader(leader), _) if !leader.quiet => {}
             (State::Follower(follower), _) if follower.leader == Some(from) => {
                 if std::mem::take(&mut follower.quiet) {
@@ -75,11 +75,11 @@ impl Raft {
     /// restart.
     pub(crate) fn on_peer_up(&mut self, node: NodeId) {
         self.core.down.remove(&node);
-        let concerned = match &self.state {
+        let is_relevant = match &self.state {
             State::Leader(leader) => leader.peers.keys().any(|id| id.node == node),
             _ => self.leader().is_some_and(|leader| leader.node == node),
         };
-        if concerned {
+        if is_relevant {
             self.wake();
         }
     }
@@ -132,11 +132,11 @@ impl Leader {
     /// Returns whether no work is pending and every peer is either up to date or down.
     fn is_idle(&self, core: &Core) -> bool {
         let (config, log) = (&core.config, &core.log);
-        let defended = config.pre_vote && config.check_quorum;
+        let rejects_disruptive_votes = config.pre_vote && config.check_quorum;
         let done = log.durable() == log.last().index && core.commit == log.last().index;
         let settled = log.configuration().index <= core.commit && !self.departing;
         config.quiesce_after > 0
-            && defended
+            && rejects_disruptive_votes
             && done
             && settled
             && self.reads.is_idle()
@@ -236,8 +236,12 @@ mod tests {
         assert_eq!(step(&mut raft, beat()), [TO_TWO, TO_THREE]);
         assert_eq!((raft.status().quiet, raft.deadline()), (true, None));
         for kind in [TimeoutKind::Heartbeat, TimeoutKind::Election] {
-            let late = Input::Timeout { kind, jitter: 0 };
-            assert_eq!(step(&mut raft, late), NOTHING, "a timer that was stopped");
+            let is_acknowledgement = Input::Timeout { kind, jitter: 0 };
+            assert_eq!(
+                step(&mut raft, is_acknowledgement),
+                NOTHING,
+                "a timer that was stopped"
+            );
         }
         assert_eq!(raft.role(), Role::Leader);
     }

@@ -1,10 +1,9 @@
-//! Chooses the nodes of fsms that have a number of replicas, and decides when one moves (docs/operators/placement.md).
+//! Chooses nodes for the fsms that are configured with a replica count rather than a node list, and decides when to
+//! move a replica (docs/operators/placement.md).
 //!
-//! The leader of group 0 polls a [`Placer`]. A move only changes what the directory wants. The
-//! [reconciler](crate::steward) of the fsm's leader carries it out safely, so a move that is late or wrong costs a
-//! transfer and nothing else.
-//!
-//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0, whose leader polls a [`Placer`]. The
+//! placer only changes an fsm's desired nodes in the directory. The fsm's own leader then changes the membership safely
+//! (see [`crate::steward`]), so a late or wrong decision costs only an unnecessary state transfer.
 
 mod capacity;
 mod hosts;
@@ -41,19 +40,21 @@ const RESERVATION_TIME: Duration = Duration::from_secs(10);
 #[serde(default)]
 pub struct NodeReport {
     pub zone: Option<String>,
-    /// The number of zones that commits require when this node leads. Earlier releases omit this field.
+    /// The number of zones that must store an entry before this node, as leader, commits it. Earlier releases omit this
+    /// field.
     pub commit_zones: usize,
     /// Whether an operator has drained the node.
     pub is_drained: bool,
     /// Whether the node is shutting down, or lacks the resources for another replica.
     pub is_unfit: bool,
-    /// Each replica's memory plus a fraction of its rows, in bytes. Sizes below [`LOAD_BYTES`] may be omitted.
+    /// Each replica's size in bytes: its memory plus an eighth of its on-disk rows, since disk is more plentiful.
+    /// Sizes below [`LOAD_BYTES`] may be omitted.
     pub sizes: Vec<(GroupId, u64)>,
     /// The node's stalled replicas.
     pub stuck: BTreeSet<GroupId>,
     /// The node's capacity. Earlier releases omit this and the following fields, and cannot copy rollback data.
     pub capacity: Option<Capacity>,
-    /// What each replica would need on another node. Those within [`Space::SMALL_REPLICA`] may be left out.
+    /// The disk and memory that each replica needs. Replicas within [`Space::SMALL_REPLICA`] may be omitted.
     pub needs: Vec<(GroupId, Space)>,
     /// The replicas that wait for disk or memory.
     pub starved: BTreeSet<GroupId>,
@@ -92,7 +93,7 @@ impl Placer {
         let hosts = self.hosts(now, directory);
         self.pending = Round::new(now, directory, self, hosts).pending();
         let tracked = self.pending.iter().filter(|pending| {
-            // Between two attempts, a move is queued for a moment.
+            // A failed move is briefly queued before its retry. Keep tracking it, so that its idle time is not reset.
             let is_retry =
                 pending.obstacle == Obstacle::Queued && self.progress.has_failures(pending.group);
             is_retry || self.can_stall(pending)
@@ -107,7 +108,7 @@ impl Placer {
             .iter()
             .filter(|pending| pending.obstacle == Obstacle::NoMajority)
         {
-            // Restart the timeout, because the destination did not cause the delay.
+            // Restart the move's timeout: it is delayed by the fsm's lack of a majority, not by its destination node.
             self.progress.restart_attempt(now, pending.group);
         }
     }
@@ -131,7 +132,8 @@ impl Placer {
             .collect()
     }
 
-    /// False for a replica that stays by design, such as on a drained node in a cluster without spare nodes.
+    /// Returns true if a lack of progress in this move should be reported. A replica may also stay where it is by
+    /// design, such as on a drained node in a cluster without spare nodes.
     fn can_stall(&self, pending: &PendingMove) -> bool {
         self.load_tracker.moving().contains_key(&pending.group)
             || matches!(pending.obstacle, Obstacle::NoSpace | Obstacle::Failed)
@@ -161,8 +163,9 @@ impl Placer {
         names.iter().map(choose).collect()
     }
 
-    /// Returns the moves to start now. Call again once the directory has them, and after each
-    /// [`observe`](Self::observe).
+    /// Plans one round of moves, and returns the directory commands that start them.
+    ///
+    /// Call this again after the directory has applied the commands, and after each [`observe`](Self::observe).
     pub fn turn(&mut self, now: Instant, directory: &DirectoryState) -> Vec<DirectoryCommand> {
         let hosts = self.hosts(now, directory);
         let Decisions {
@@ -179,6 +182,7 @@ impl Placer {
         commands
     }
 
+    /// Updates the tracked loads from `directory`, and returns each node's status, including its reserved load.
     fn hosts(&mut self, now: Instant, directory: &DirectoryState) -> HostNodes {
         self.load_tracker.follow(now, directory);
         for (_, fsm) in self

@@ -207,8 +207,8 @@ macro_rules! mutants_with_consensus {
         JointOfAnotherKept "joint-of-another-kept"
             "A joint configuration is left only by the leader that entered it (etcd#14538)."
             "proto/src/membership.rs":
-                "!due || later"
-                    => "!due || later || core.log.term_at(now.index) != Some(core.term())"
+                "!due || must_defer"
+                    => "!due || must_defer || core.log.term_at(current.index) != Some(core.term())"
     }
     Snapshot {
         SnapshotKeepsConfiguration "snapshot-keeps-configuration"

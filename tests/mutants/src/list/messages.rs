@@ -21,7 +21,7 @@ macro_rules! mutants_with_messages {
         NeverAcknowledged "never-acknowledged"
             "A new leader leaves the last outcomes at the receiver."
             "host/crates/driver/src/links/relay/deliveries.rs":
-                "Some(round.now + ACKNOWLEDGE_DELAY)" => "None"
+                "Some(context.now + ACKNOWLEDGE_DELAY)" => "None"
         RefusedAnswerVanishes "refused-answer-vanishes"
             "An answer is used up although its method refuses."
             "host/crates/driver/src/fsm/host_state.rs":
@@ -84,7 +84,7 @@ macro_rules! mutants_with_messages {
         OrderedHookOvertakes "ordered-hook-overtakes"
             "An ordered hook sends a message before the last one is through."
             "host/crates/driver/src/links/relay/requests.rs":
-                "self.next_in_order(round, queue)" => "self.next_unordered(round, queue, window)"
+                "self.next_in_order(context, queue)" => "self.next_unordered(context, queue, window)"
         ReceiverAheadIsCut "receiver-ahead-is-cut"
             "Snapshots pass for a cut although the receiver has more than was sent."
             "host/crates/driver/src/links/incoming.rs":

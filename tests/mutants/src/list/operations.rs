@@ -92,11 +92,11 @@ macro_rules! mutants_with_operations {
         DoubtIgnored "doubt-ignored"
             "Backups that do not restore push out those that might."
             "host/crates/driver/src/backups/pruning.rs":
-                "!is_doubted(*at)" => "true"
+                "!is_fallback(*at)" => "true"
         NeverVerifiedAgain "never-verified-again"
             "A large backup is verified only once."
             "host/crates/driver/src/backups/pruning.rs":
-                "age / MICROS_PER_SECOND >= every - early" => "false"
+                "age / MICROS_PER_SECOND >= interval_seconds - tolerance" => "false"
         OrderedByClock "ordered-by-clock"
             "A backup from when the clock was ahead stays the newest."
             "host/crates/driver/src/backups/catalog.rs":

@@ -13,7 +13,7 @@ macro_rules! mutants_with_placement {
         CurrentCopyGoes "current-copy-goes"
             "A current voter goes, and one that is down stays."
             "host/crates/driver/src/steward/moves.rs":
-                "current(&before)" => "0usize"
+                "count_up_to_date(&before)" => "0usize"
         OldGoalTakesVotes "old-goal-takes-votes"
             "A leader whose directory is behind removes the voters that have come since."
             "host/crates/driver/src/steward/moves.rs":
@@ -21,7 +21,7 @@ macro_rules! mutants_with_placement {
         ReplacedAtOnce "replaced-at-once"
             "The replicas of a node that is down are replaced before the time for that is over."
             "host/crates/driver/src/placement/hosts.rs":
-                "lasts(observation.down_since, time)" => "observation.down_since.is_some()"
+                "has_lasted(observation.down_since, time)" => "observation.down_since.is_some()"
         ShrinksNeedlessly "shrinks-needlessly"
             "The replica of a leaving node goes without a successor, though there is a node for one."
             "host/crates/driver/src/placement/round.rs":

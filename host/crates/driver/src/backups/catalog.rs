@@ -9,8 +9,8 @@ use coracle_proto::Index;
 
 use crate::directory::{Lineage, MAX_ANCESTORS, Parting, Scope};
 
-/// Only a restored cluster's directory exceeds this index, because a restore raises indexes to the time in
-/// microseconds.
+/// A directory index above this value identifies a restored cluster, because a restore raises the log index to the
+/// current time in microseconds.
 const RESTORED_INDEX_THRESHOLD: Index = 1 << 48;
 
 /// The verification status of a backup, from worst to best.
@@ -101,17 +101,18 @@ impl Catalog {
         let mut highest = BTreeMap::<Identity, (Index, u64, u64)>::new();
         for mut listing in listings {
             let owner = catalog.owner_of(&listing);
-            let (index, below, so_far) = highest.entry(owner.clone()).or_default();
+            let (index, max_at_lower_index, max_sequence) =
+                highest.entry(owner.clone()).or_default();
             if listing.index > *index {
-                (*index, *below) = (listing.index, *so_far);
+                (*index, *max_at_lower_index) = (listing.index, *max_sequence);
             }
             if listing.sequence == 0 {
-                listing.sequence = listing.time.max(below.saturating_add(1));
+                listing.sequence = listing.time.max(max_at_lower_index.saturating_add(1));
             }
-            *so_far = listing.sequence.max(*so_far);
+            *max_sequence = listing.sequence.max(*max_sequence);
             catalog.backups.push(OwnedBackup { owner, listing });
         }
-        let place = |listing: &Listing| {
+        let sort_key = |listing: &Listing| {
             (
                 listing.sequence,
                 listing.index,
@@ -122,7 +123,7 @@ impl Catalog {
         };
         catalog
             .backups
-            .sort_by_cached_key(|backup| place(&backup.listing));
+            .sort_by_cached_key(|backup| sort_key(&backup.listing));
         catalog.backups.reverse();
         catalog
     }
@@ -195,10 +196,14 @@ impl Catalog {
         fits: impl Fn(&OwnedBackup) -> bool,
     ) -> Result<Option<&OwnedBackup>, DivergedBackups<'_>> {
         let mut heads = Vec::<&OwnedBackup>::new();
-        // A copy may have come without its chunks.
-        let counts =
+        // Ignore a damaged copy, because its manifest may have been copied without the data files.
+        let is_eligible =
             |listing: &Listing| !listing.is_copy || listing.soundness != VerificationStatus::Hurt;
-        for backup in self.backups.iter().filter(|backup| counts(&backup.listing)) {
+        for backup in self
+            .backups
+            .iter()
+            .filter(|backup| is_eligible(&backup.listing))
+        {
             if fits(backup) && heads.iter().all(|head| head.owner != backup.owner) {
                 heads.push(backup);
             }
@@ -229,8 +234,11 @@ impl Catalog {
 
     /// The identity of a cluster whose directory is at this index.
     pub fn identity_of(cluster: &str, lineage: Option<&Lineage>, index: Index) -> Identity {
-        let without = u64::from(index > RESTORED_INDEX_THRESHOLD);
-        identity(cluster, lineage.map_or(without, |lineage| lineage.time))
+        let born_without_lineage = u64::from(index > RESTORED_INDEX_THRESHOLD);
+        identity(
+            cluster,
+            lineage.map_or(born_without_lineage, |lineage| lineage.time),
+        )
     }
 
     fn owner_of(&self, backup: &Listing) -> Identity {
@@ -253,15 +261,16 @@ impl Catalog {
         is_scheduled: bool,
     ) -> Identity {
         let is_restored = |index| index > RESTORED_INDEX_THRESHOLD;
-        let adopts = |(owner, lineage): &(&Identity, &Lineage)| {
+        let could_own = |(owner, lineage): &(&Identity, &Lineage)| {
             let fits = match index < lineage.index {
-                // A backup from before the lineage needs a cluster without ancestors. A later one can only be manual.
+                // A backup that predates the lineage belongs to it only if the cluster has no ancestors. A later backup
+                // lacks a lineage only if it was taken manually, with the 0.2.0 command line.
                 true => lineage.ancestors.is_empty() && time <= lineage.time,
                 false => !is_scheduled && time >= lineage.time,
             };
             fits && owner.cluster == cluster && is_restored(index) == is_restored(lineage.index)
         };
-        let nearest = self.lineages.iter().filter(adopts);
+        let nearest = self.lineages.iter().filter(could_own);
         let nearest = nearest.min_by_key(|(_, lineage)| lineage.time.abs_diff(time));
         nearest.map_or_else(
             || Self::identity_of(cluster, None, index),

@@ -6,7 +6,8 @@ use std::num::NonZeroU32;
 use super::catalog::{Catalog, Listing, OwnedBackup, VerificationStatus};
 use crate::directory::BackupSchedule;
 
-/// Up to this size, a backup is verified early so that the last verified one need not stay beyond `keep`.
+/// The last verified backup is retained even beyond the retention count. If the newest backup is at most this large, it
+/// is verified ahead of schedule so that the older one can be pruned.
 const SMALL_BYTES: u64 = 64 << 20;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
@@ -86,13 +87,14 @@ impl<'a> Series<'a> {
     /// The newest backup that is known to restore is kept. If there is none, or a later one has failed, untested
     /// candidates are kept too. So are the newest copies of every fsm that a remaining backup failed to save.
     pub fn to_prune(&self, keep: NonZeroU32) -> Vec<String> {
-        let known = self.position(VerificationStatus::Read);
-        let spared = [known, self.position(VerificationStatus::Verified)];
-        let is_doubted = |at| self.has_failed_before(known) && Some(at) < known;
+        let newest_readable = self.position(VerificationStatus::Read);
+        let spared = [newest_readable, self.position(VerificationStatus::Verified)];
+        let is_fallback =
+            |at| self.has_failed_before(newest_readable) && Some(at) < newest_readable;
         let can_prune = |(at, backup): &(usize, &&OwnedBackup)| match backup.listing.soundness {
             VerificationStatus::Failed => true,
-            VerificationStatus::Hurt => known.is_some(),
-            VerificationStatus::Untried => known.is_some() && !is_doubted(*at),
+            VerificationStatus::Hurt => newest_readable.is_some(),
+            VerificationStatus::Untried => newest_readable.is_some() && !is_fallback(*at),
             VerificationStatus::Read | VerificationStatus::Verified => !spared.contains(&Some(*at)),
         };
         let beyond = self.0.iter().enumerate().skip(self.retention_end(keep));
@@ -126,11 +128,12 @@ impl<'a> Series<'a> {
         })
     }
 
-    /// The backup that a schedule is to verify now, if any.
+    /// Returns the backup to verify now, if any. `interval_seconds` is the verification interval in seconds, and `is_full` is true
+    /// if the repository is full.
     pub(super) fn to_verify(
         &self,
         schedule: &BackupSchedule,
-        every: u64,
+        interval_seconds: u64,
         is_full: bool,
     ) -> Option<&'a Listing> {
         let untried = |listing: &&Listing| listing.soundness == VerificationStatus::Untried;
@@ -139,12 +142,12 @@ impl<'a> Series<'a> {
             return Some(newest);
         };
         // Start times vary slightly, so verify in the run nearest to the due time.
-        let early = (schedule.every_seconds / 2).min(every);
+        let tolerance = (schedule.every_seconds / 2).min(interval_seconds);
         let age = newest.time.checked_sub(self.0[at].listing.time);
-        let is_due = age.is_none_or(|age| age / MICROS_PER_SECOND >= every - early);
-        let is_in_the_way =
+        let is_due = age.is_none_or(|age| age / MICROS_PER_SECOND >= interval_seconds - tolerance);
+        let blocks_pruning =
             at >= self.retention_end(schedule.keep) && (is_full || newest.bytes <= SMALL_BYTES);
-        (is_due || is_in_the_way || self.has_failed_before(Some(at))).then_some(newest)
+        (is_due || blocks_pruning || self.has_failed_before(Some(at))).then_some(newest)
     }
 
     /// Returns the backups that are damaged or failed to restore.
@@ -159,6 +162,7 @@ impl<'a> Series<'a> {
             .position(|backup| backup.listing.soundness >= least)
     }
 
+    /// Returns true if a backup newer than the one at position `end` has failed to restore. `None` checks all backups.
     fn has_failed_before(&self, end: Option<usize>) -> bool {
         let mut newer = self.0.iter().take(end.unwrap_or(usize::MAX));
         newer.any(|backup| backup.listing.soundness == VerificationStatus::Failed)

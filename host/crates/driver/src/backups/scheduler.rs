@@ -142,8 +142,10 @@ impl Scheduler {
         }
     }
 
-    /// Returns true if the next run must wait, judging by the local time. After a clock was ahead, runs are dated in
-    /// the future until a rewind, so their times cannot determine the schedule.
+    /// Returns true if this node started a run too recently to start another.
+    ///
+    /// This matters only if a clock was ahead. The recorded runs then have future timestamps and cannot determine the
+    /// schedule.
     fn must_wait(&self, backups: &Backups, now: u64) -> bool {
         let is_ahead = backups.runs.front().is_some_and(|run| run.ended > now);
         let pause = match backups.failures {
@@ -236,8 +238,8 @@ impl Scheduler {
             return Vec::new();
         }
         // A replaced run prunes nothing, because its successor may keep more backups.
-        let counts = |_: &Series<'_>| !self.is_replaced(directory);
-        let series = scheduled_series(catalog, own).filter(counts);
+        let is_current_run = |_: &Series<'_>| !self.is_replaced(directory);
+        let series = scheduled_series(catalog, own).filter(is_current_run);
         series
             .flat_map(|series| series.to_prune(backups.schedule.keep))
             .collect()

@@ -1,11 +1,11 @@
-//! The upgrades, restores and rollbacks of each fsm, and the data retained to undo the last upgrade.
+//! The upgrades, restores and rollbacks (*revisions*) of each fsm, and the data retained to undo the last upgrade.
 //!
-//! Each change is an entry in the fsm's own log, so the directory records it both before it is proposed and afterwards.
-//! The group's next leader resolves a change that was left pending.
+//! A revision takes effect in the fsm's own log, but the history is part of the cluster directory (the replicated
+//! metadata), which has a separate log. The two logs cannot commit atomically, so a revision is recorded twice: as
+//! pending before it is proposed, and as completed afterwards. If the fsm's leader fails in between, the next leader
+//! completes or abandons the pending revision.
 //!
-//! *Probation* is the period after an upgrade in which failures trigger an automatic rollback. A *revision* is an
-//! upgrade, restore or rollback in an fsm's history. The *directory* is the cluster's replicated metadata, kept by Raft
-//! group 0.
+//! *Probation* is the period after an upgrade in which failures trigger an automatic rollback.
 
 use std::fmt;
 
@@ -90,11 +90,11 @@ pub struct Kept {
     pub upgrade: Index,
     /// The last measured size of the state and the log.
     pub bytes: u64,
-    /// The reason why the state and the log were released, leaving only the plugin.
+    /// Why the old state and the log were freed, leaving only the old plugin. `None` while they are still retained.
     pub released: Option<Release>,
 }
 
-/// The reason for releasing a retained state and log.
+/// The reason for freeing the state and log that were retained for a rollback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Release {
     TooLarge,
@@ -154,7 +154,7 @@ impl History {
             .filter(|probation| probation.end.is_none())
     }
 
-    /// Whether replicas are to keep the snapshot of the entry at this index, and the log from there on.
+    /// Returns true if replicas must retain the snapshot at `index`, and the log after it, for a possible rollback.
     pub fn wants(&self, index: Index) -> bool {
         self.pending
             .as_ref()
@@ -203,32 +203,33 @@ impl History {
     fn add(&mut self, revision: Revision) {
         self.pending
             .take_if(|pending| pending.index <= revision.index);
-        let is_other = revision.from != revision.to;
-        if is_other {
+        let changes_plugin = revision.from != revision.to;
+        if changes_plugin {
             self.end_probation(match revision.by {
                 Author::Probation => ProbationEnd::RolledBack,
                 _ => ProbationEnd::Superseded,
             });
         }
         match revision.kind {
-            RevisionKind::Upgrade if is_other => {
+            RevisionKind::Upgrade if changes_plugin => {
                 self.kept = Some(Kept {
                     upgrade: revision.index,
                     bytes: 0,
                     released: None,
                 });
             }
-            // A replay may still be needed to repair the state.
+            // Keep the existing rollback data, because a rollback with replay may still be needed to repair the state.
             RevisionKind::Upgrade | RevisionKind::RollbackCode => {}
             RevisionKind::Restore => self.release(Release::Restored),
             RevisionKind::RollbackReplay => self.kept = None,
         }
         self.revisions.push(revision);
         if self.revisions.len() > MAX_REVISIONS {
-            let is_needed = self
+            // Drop the oldest revision, or the second oldest if the oldest is the upgrade that can be undone.
+            let must_keep_oldest = self
                 .kept
                 .is_some_and(|kept| kept.upgrade == self.revisions[0].index);
-            self.revisions.remove(usize::from(is_needed));
+            self.revisions.remove(usize::from(must_keep_oldest));
         }
     }
 
@@ -264,7 +265,7 @@ impl Histories {
         self.0.iter()
     }
 
-    /// The groups that have a revision which is dated after `time`.
+    /// Returns the groups that have a revision with a timestamp later than `time`.
     pub fn dated_after(&self, time: u64) -> Vec<GroupId> {
         let later = self.iter().filter(|(_, history)| {
             history
@@ -276,7 +277,9 @@ impl Histories {
         later.map(|(group, _)| *group).collect()
     }
 
-    /// Dates all later revisions at `time`. Their true times are unknown, and this one ends no probation early.
+    /// Clamps all revision timestamps to at most `time`, after a clock that ran ahead has been corrected.
+    ///
+    /// The true timestamps are unknown. Using the latest possible value ensures that no probation ends early.
     pub(super) fn rewind(&mut self, time: u64) {
         for group in self.dated_after(time) {
             let history = self

@@ -17,8 +17,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// others.
 const REPAIR_BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
-/// The number of rounds to wait for a history point. A replica knows its image's digest only after saving the image.
-const POINT_ROUNDS: u8 = 60;
+/// The number of rounds to wait for all replicas to report a checkpoint's digest, which each knows only after saving
+/// its memory image.
+const CHECKPOINT_ROUNDS: u8 = 60;
 
 /// The comparisons of the groups that a node leads. Each round calls [`due`](Self::due), asks the replicas, calls
 /// [`heard`](Self::heard) and [`judge`](super::judge()) for each group, and brings the verdicts to the replicas.
@@ -32,8 +33,8 @@ struct Comparison {
     applied: Index,
     /// An earlier index to compare next: the start of an open dispute, or a lagging replica's position.
     earlier: Option<Index>,
-    /// The history point whose images are compared in every other round, and how many rounds are left for it.
-    point: (Index, u8),
+    /// The index of the checkpoint to compare in every other round, and the number of rounds left to do so.
+    checkpoint: (Index, u8),
     /// The index and time at which all responding replicas agreed.
     agreed: Option<(Index, Instant)>,
     /// The time of the last repair checkpoint, and the backoff after it.
@@ -98,8 +99,9 @@ impl Comparisons {
         let agree = reports
             .values()
             .all(|report| report.head == head && report.quarantine.is_none());
-        if index == comparison.point.0 && reports.values().all(|report| report.head.is_some()) {
-            comparison.point.1 = 0;
+        if index == comparison.checkpoint.0 && reports.values().all(|report| report.head.is_some())
+        {
+            comparison.checkpoint.1 = 0;
         }
         comparison.agreed = agree.then_some((index, now));
         let mut quarantines = reports.values().filter_map(|report| report.quarantine);
@@ -110,17 +112,21 @@ impl Comparisons {
             .map(|quarantine| quarantine.ruling.index)
             .filter(|at| *at < index)
             .max();
-        let free = reports
+        let applied_by_healthy = reports
             .values()
             .filter(|report| report.quarantine.is_none())
             .map(|report| report.applied);
-        let behind = free.clone().filter(|at| (1..index).contains(at)).min();
-        let kept = |at| match index - at > CHAIN_INTERVAL {
+        let behind = applied_by_healthy
+            .clone()
+            .filter(|at| (1..index).contains(at))
+            .min();
+        // Replicas retain older chain heads only at multiples of `CHAIN_INTERVAL`.
+        let retained_index = |at| match index - at > CHAIN_INTERVAL {
             true => at - at % CHAIN_INTERVAL,
             false => at,
         };
-        comparison.earlier = disputed.or(behind.map(kept));
-        let repairable = own.snapshot_index..=free.max().unwrap_or(0);
+        comparison.earlier = disputed.or(behind.map(retained_index));
+        let repairable = own.snapshot_index..=applied_by_healthy.max().unwrap_or(0);
         quarantines
             .any(|quarantine| quarantine.is_outvoted() && repairable.contains(&quarantine.through))
             && comparison.try_start_repair(now)
@@ -140,9 +146,9 @@ impl Comparison {
         };
         if own.quarantine().is_none()
             && self.earlier.is_none()
-            && let Some(point) = self.point_due(own)
+            && let Some(checkpoint) = self.checkpoint_due(own)
         {
-            return Some(point);
+            return Some(checkpoint);
         }
         let index = self.earlier.take().unwrap_or(index);
         let agreed_recently = self
@@ -151,10 +157,10 @@ impl Comparison {
         (index > 0 && !agreed_recently).then_some(index)
     }
 
-    fn point_due(&mut self, own: &WorkerStatus) -> Option<Index> {
-        let (index, left) = &mut self.point;
+    fn checkpoint_due(&mut self, own: &WorkerStatus) -> Option<Index> {
+        let (index, left) = &mut self.checkpoint;
         if *left == 0 && *index != own.snapshot_index && own.mode != Mode::Logical {
-            (*index, *left) = (own.snapshot_index, POINT_ROUNDS);
+            (*index, *left) = (own.snapshot_index, CHECKPOINT_ROUNDS);
         }
         *left = left.checked_sub(1)?;
         (*left % 2 == 1).then_some(*index)

@@ -32,24 +32,22 @@ pub fn confirm(
 ) -> Confirmation {
     if reports
         .get(&source)
-        .is_some_and(|testimony| testimony.quarantine.is_some())
+        .is_some_and(|report| report.quarantine.is_some())
     {
         return Confirmation::Refuted;
     }
     let voters = configuration.voters.difference(&configuration.witnesses);
     let needed = majority(voters.clone().count());
-    let skipped = reports.values().map(|testimony| testimony.skipped).max();
+    let skipped = reports.values().map(|report| report.skipped).max();
     let (mut agreeing, mut pending, mut is_disputed) = (0, 0, false);
     for voter in voters {
         if voter.node == source {
             agreeing += 1;
-        } else if let Some(testimony) = reports.get(&voter.node)
-            && !super::judge::is_outvoted(testimony)
+        } else if let Some(report) = reports.get(&voter.node)
+            && !super::judge::is_outvoted(report)
         {
             // A replica that has not seen the latest skip still has the chain from before that skip.
-            let other = testimony
-                .head
-                .filter(|_| Some(testimony.skipped) == skipped);
+            let other = report.head.filter(|_| Some(report.skipped) == skipped);
             match head.zip(other) {
                 Some((head, other)) if head == other => agreeing += 1,
                 Some(_) => is_disputed = true,

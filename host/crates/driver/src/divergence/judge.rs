@@ -28,7 +28,7 @@ pub enum NotTrusted {
     Overtaken(NodeId),
 }
 
-/// The nodes whose replicas have a chain.
+/// Returns the nodes whose replicas run the state machine, which excludes witnesses.
 pub fn compared_nodes(configuration: &Configuration) -> Vec<NodeId> {
     let members = configuration.members();
     members
@@ -62,22 +62,23 @@ pub fn judge(
     let voters = || voter_reports(configuration, reports).map(|(_, report)| report);
     let votes: Vec<Digest> = voters().filter_map(head).collect();
     let count = |vote: &Digest| votes.iter().filter(|other| *other == vote).count();
-    let right = votes.iter().copied().find(|vote| count(vote) >= needed);
-    // A late learner must stop too, even if the voters have lost their chain heads in restarts.
+    let majority_head = votes.iter().copied().find(|vote| count(vote) >= needed);
+    // If the voters are quarantined, the dispute is still open even if restarts have erased their chain heads. A
+    // learner that reaches the index later must then stop too.
     let have_stopped = voters()
         .filter(|report| report.quarantine.is_some())
         .count()
         >= needed
         && voters().all(|report| report.quarantine.is_some());
     let is_disputed =
-        right.is_none() && (have_stopped || votes.iter().any(|vote| *vote != votes[0]));
+        majority_head.is_none() && (have_stopped || votes.iter().any(|vote| *vote != votes[0]));
     collect_verdicts(index, reports, |_, report| match report.quarantine {
         None if is_disputed => (report.applied >= index).then_some(Finding::Undecided),
-        None => (head(report)? != right?).then_some(Finding::Outvoted(right)),
+        None => (head(report)? != majority_head?).then_some(Finding::Outvoted(majority_head)),
         // Agreement at an index before the dispute does not resolve it.
         Some(quarantine) if quarantine.is_outvoted() || index < quarantine.ruling.index => None,
-        Some(_) if head(report) == Some(right?) => Some(Finding::Right),
-        Some(_) => Some(Finding::Outvoted(right)),
+        Some(_) if head(report) == Some(majority_head?) => Some(Finding::Right),
+        Some(_) => Some(Finding::Outvoted(majority_head)),
     })
 }
 

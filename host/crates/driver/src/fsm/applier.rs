@@ -54,7 +54,7 @@ use crate::{Floor, SnapshotRef};
 pub(super) struct Applier {
     context: WorkerContext,
     group: GroupId,
-    /// The floor before the first entry.
+    /// The log's starting point, from which the state is rebuilt if there is no snapshot.
     first: Floor,
     replicated: ReplicatedState,
     guest: Guest,
@@ -73,11 +73,12 @@ pub(super) struct Applier {
     lockstep: Option<Lockstep>,
     /// Whether the plugin or leader may have changed since the last report that the plugin ignores callers.
     must_report_ignored_callers: bool,
+    /// Whether a timer has set another timer that is already overdue.
     has_chained: bool,
 }
 
 impl Applier {
-    /// An applier before the first entry of a log with this floor. The floor's snapshot is still to be installed.
+    /// Creates an applier at the start of the log. If `floor` has a snapshot, the caller must then install it.
     pub(super) fn new(group: GroupId, context: WorkerContext, floor: &Floor, saver: Saver) -> Self {
         let base = floor
             .base()
@@ -246,7 +247,7 @@ impl Applier {
         }
     }
 
-    /// Publishes the heads of the chain, and what readers need.
+    /// Publishes the chain heads, events, links and applied state to other threads.
     pub(super) fn publish(&mut self, state: WorkerState) {
         self.unpublished.points.extend(self.snapshots.take_heads());
         let (commit, skipped) = (
@@ -262,7 +263,8 @@ impl Applier {
                 .host_state()
                 .and_then(|state| state.link_view(self.applied())),
         );
-        // Readers must find the flag set for as long as they could reach a state that is being replaced.
+        // If an operation has frozen the fsm, refuse queries before publishing. Allow them again only after publishing,
+        // so that no query sees a state that is being replaced.
         if self.replicated.is_frozen() {
             published.refuse_queries(true);
         }
@@ -355,8 +357,8 @@ impl Applier {
             let fsm = (&self.context, self.group);
             unloading::reload_events(fsm, &mut self.replicated, &self.snapshots)?;
         }
-        let revived = self.rebuild_instance();
-        revived.map_err(|error| error.unexpected(self.applied()))?;
+        let rebuilt = self.rebuild_instance();
+        rebuilt.map_err(|error| error.unexpected(self.applied()))?;
         if let Some(rows) = self.guest.rows() {
             self.row_monitor.check(rows)?;
         }
@@ -391,7 +393,7 @@ impl Applier {
             if self.applied() > entry.index {
                 break;
             }
-            // A replay may still need the state from before the entry.
+            // Take no image during a lockstep replay, which may still need the state from before the entry.
             if self.lockstep.is_none() {
                 self.guest.freeze_if_due()?;
             }
@@ -417,7 +419,8 @@ impl Applier {
                 if let Some(staged) = &self.staged
                     && self.replicated.is_committed_by(&payload.body)
                 {
-                    // A snapshot has one time for `restore` and for the group. No guest has seen a later one.
+                    // Reuse the time at which the restore was prepared, because a snapshot stores one time for both
+                    // `restore` and the group. This is safe, since no guest has seen a later time.
                     environment.time = staged.environment.time;
                 }
                 time = environment.time;
@@ -525,8 +528,8 @@ impl Applier {
                 }
                 Verdict::DONE.into()
             }
-            // The skip took effect on commit. Hold the links, since a lost replica may have exposed the entry's
-            // effects.
+            // The skip itself took effect when this entry committed. Pause the links, because a lost replica may have
+            // applied the skipped entry and sent its messages.
             Body::Skip { .. } => {
                 if let Some(host_state) = self.replicated.host_state_mut() {
                     host_state.apply_link(position, environment.time, &LinkEntry::HoldAll);
@@ -567,11 +570,14 @@ impl Applier {
             self.replicated.replace_stats(stats);
         }
         let conclusion = conclusion?;
-        let fills = self
+        let builds_own_indexes = self
             .guest
             .schema()
             .is_some_and(|schema| schema.tables.is_none());
-        if conclusion.saved.is_some() && fills && self.row_monitor.migration().is_some() {
+        if conclusion.saved.is_some()
+            && builds_own_indexes
+            && self.row_monitor.migration().is_some()
+        {
             // Request a checkpoint soon. Otherwise each start from this entry's snapshot would build the plugin's
             // indexes again.
             self.snapshots.make_urgent();

@@ -1,4 +1,5 @@
-//! Creates the first instance of a history: by `init`, from a portable snapshot, or from an image.
+//! Describes the point from which a plugin instance is rebuilt, and starts an instance there: by `init`, from a
+//! portable snapshot, or from an image.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
 //! serialized by the plugin itself.
@@ -27,7 +28,7 @@ pub(super) struct Base {
     pub(super) snapshot: Option<SnapshotRef>,
     /// Whether to load the snapshot's image instead of calling `restore`.
     pub(super) is_image: bool,
-    /// The entry after which the tail begins.
+    /// The index of the last entry that the base includes. A rebuild replays the later entries.
     pub(super) from: Index,
     /// Time of the group as of `from`.
     pub(super) time: u64,
@@ -82,41 +83,43 @@ impl Base {
         })
     }
 
-    /// Starts an instance from a base that was started before.
+    /// Starts an instance from a base that was started before, and suppresses the guest's repeated log output.
     pub(super) fn start(
         &self,
         context: &WorkerContext,
         group: GroupId,
-        slack: bool,
+        relax_limits: bool,
     ) -> Result<(Instance, StartKind), StepError> {
-        self.begin(context, group, slack, true)
+        self.begin(context, group, relax_limits, true)
     }
 
-    /// Starts an instance. If `repeats` is true, the guest's log output is suppressed.
+    /// Starts an instance. If `is_repeat` is true, the guest's log output is suppressed.
     pub(super) fn begin(
         &self,
         context: &WorkerContext,
         group: GroupId,
-        slack: bool,
-        repeats: bool,
+        relax_limits: bool,
+        is_repeat: bool,
     ) -> Result<(Instance, StartKind), StepError> {
         let (machines, plugin) = (&*context.machines, self.spec.plugin);
         if !machines.has(&plugin) {
             return Err(StopReason::PluginMissing(plugin).into());
         }
         let mut source = match &self.snapshot {
-            Some(snapshot) if self.is_image => return self.load(context, group, snapshot, slack),
+            Some(snapshot) if self.is_image => {
+                return self.load(context, group, snapshot, relax_limits);
+            }
             Some(snapshot) => {
                 Some(StateSource::open(context, group, snapshot)?.with_rows(machines)?)
             }
             None => None,
         };
         let state = source.as_mut().map(|source| source as _);
-        let start = match repeats {
+        let start = match is_repeat {
             true => Instance::start_again,
             false => Instance::start,
         };
-        let started = start(machines, &self.spec, &self.environment, state, slack);
+        let started = start(machines, &self.spec, &self.environment, state, relax_limits);
         // A read error takes precedence, because it makes the guest's result meaningless.
         if let Some(error) = source.as_mut().and_then(|source| source.failed.take()) {
             return Err(error.into());
@@ -135,7 +138,7 @@ impl Base {
         context: &WorkerContext,
         group: GroupId,
         snapshot: &SnapshotRef,
-        slack: bool,
+        relax_limits: bool,
     ) -> Result<(Instance, StartKind), StepError> {
         let (machines, files) = (&*context.machines, &context.snapshots);
         let mut reader = files.open(group, snapshot.last, &snapshot.digest)?;
@@ -155,7 +158,7 @@ impl Base {
             at: self.from,
             time: self.time,
         };
-        let instance = frozen.fork(machines, &self.spec, slack)?;
+        let instance = frozen.fork(machines, &self.spec, relax_limits)?;
         let baseline = ImageBaseline::loaded(snapshot, &summary, &*frozen.image);
         Ok((instance, StartKind::Loaded(frozen, baseline)))
     }

@@ -12,7 +12,8 @@ use super::image_file::PageTree;
 use super::lock::locked;
 use crate::SnapshotRef;
 
-/// The page digests and file of the last saved image. An unrelated instance starts a new ancestry.
+/// The page digests and file of the last saved image. An instance that does not descend from that image needs a new
+/// baseline.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ImageBaseline(Arc<Mutex<(PageTree, Option<Layer>)>>);
 
@@ -27,7 +28,7 @@ pub(super) struct Layer {
 }
 
 impl ImageBaseline {
-    /// The ancestry of an image that was just loaded from this file.
+    /// Returns the baseline for an `image` that was just loaded from `snapshot`.
     pub(super) fn loaded(
         snapshot: &SnapshotRef,
         summary: &ImageSummary,
@@ -37,14 +38,15 @@ impl ImageBaseline {
         Self(Arc::new(Mutex::new((PageTree::default(), layer))))
     }
 
-    /// Locks the ancestry while the next image is saved.
+    /// Locks the baseline while the next image is saved.
     pub(super) fn lock(&self) -> MutexGuard<'_, (PageTree, Option<Layer>)> {
         locked(&self.0)
     }
 }
 
 impl Layer {
-    /// Describes a file as a layer. Returns `None` for an export, whose portable snapshot should not be retained.
+    /// Describes a file as a layer. Returns `None` for an export: building on that file would keep its additional,
+    /// serialized copy of the state on disk.
     pub(super) fn of(
         snapshot: &SnapshotRef,
         summary: &ImageSummary,

@@ -33,7 +33,7 @@ pub(super) fn call(
     ordinals: &[usize],
     failures: u32,
 ) -> Result<Effects, StopReason> {
-    let mut pass = BatchExecution {
+    let mut execution = BatchExecution {
         guest,
         environment,
         batch,
@@ -44,20 +44,23 @@ pub(super) fn call(
     match *ordinals {
         [] => {}
         [only] => {
-            pass.call_one(only)?;
+            execution.call_one(only)?;
         }
-        _ if pass.guest.asks_caller() == Some(true) => pass.call_each(ordinals, failures)?,
-        _ if !has_strict_run(batch) && pass.call_together(ordinals)? => {}
+        // The caller is set once per call, so a plugin that reads it needs one call per command.
+        _ if execution.guest.asks_caller() == Some(true) => {
+            execution.call_each(ordinals, failures)?
+        }
+        _ if !has_strict_run(batch) && execution.call_together(ordinals)? => {}
         _ => {
-            pass.effects.one_by_one = true;
-            pass.call_each(ordinals, failures)?;
+            execution.effects.one_by_one = true;
+            execution.call_each(ordinals, failures)?;
         }
     }
-    Ok(pass.effects)
+    Ok(execution.effects)
 }
 
-/// Returns true if the batch has a strict run of several commands. These need separate calls, because a guest does not
-/// stop at a refusal within one call.
+/// Returns true if the batch has several commands from a strict session, which must stop at its first unsuccessful
+/// command. They need separate calls, because a guest continues after a refusal within one call.
 fn has_strict_run(batch: &Batch) -> bool {
     let mut runs = batch.runs().iter();
     runs.any(|run| run.sequence.strict && run.ordinals.len() > 1)
@@ -83,6 +86,7 @@ impl BatchExecution<'_> {
         Ok(has_succeeded)
     }
 
+    /// Runs each command in its own call, and rebuilds the instance after each failure.
     fn call_each(&mut self, ordinals: &[usize], mut failures: u32) -> Result<(), StopReason> {
         let mut cutoff = Cutoff::default();
         for &ordinal in ordinals {

@@ -1,10 +1,9 @@
-//! Replays a batch so that each command gets its original random numbers.
+//! Replays a batch with a candidate plugin, giving each command the random bytes (*draws*) that it got under the
+//! original plugin.
 //!
-//! The commands of a call share one random stream, and the host cannot see where each command's draws end. The other
-//! plugin therefore first gets the identical call. If it behaves differently, a fork of the original plugin measures
-//! each command's draws, and the other plugin runs the commands one at a time.
-//!
-//! A *fork* is a copy-on-write instance created from a memory image.
+//! The commands of a call share one random stream, and the host cannot see where each command's draws end. The
+//! candidate therefore first gets the identical call. If it behaves differently, a temporary copy of the original
+//! instance measures each command's draws, and the candidate runs the commands one at a time.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +24,7 @@ use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 use crate::task::Outcome;
 
-/// The progress of a batch that the other plugin is replaying.
+/// The progress of a batch that the candidate plugin is replaying.
 #[derive(Debug)]
 struct BatchReplay<'a> {
     executor: EntryExecutor<'a>,
@@ -37,13 +36,13 @@ struct BatchReplay<'a> {
     failures: u32,
 }
 
-/// Calls the guest for these commands of a batch.
+/// Replays the commands of `batch` at `ordinals`. `recorded` describes the calls that the original plugin received.
 pub(super) fn call(
     guest: &mut Guest,
     environment: &Environment,
     (batch, ordinals): (&Batch, &[usize]),
     replicated: &ReplicatedState,
-    guide: &mut RecordedBatch,
+    recorded: &mut RecordedBatch,
 ) -> Result<Effects, StopReason> {
     let (effects, empty) = (Effects::new(batch.len()), HostState::default());
     let Some(spec) = replicated.spec() else {
@@ -51,7 +50,7 @@ pub(super) fn call(
     };
     let takes_one = guest.live().is_some_and(Instance::takes_one);
     let host_state = replicated.host_state().unwrap_or(&empty);
-    let mut pass = BatchReplay {
+    let mut replay = BatchReplay {
         executor: EntryExecutor::new(guest, environment, host_state),
         batch,
         limits: &spec.limits,
@@ -60,31 +59,35 @@ pub(super) fn call(
         failures: replicated.failures(),
     };
     let is_wanted = |ordinal: &usize| ordinals.binary_search(ordinal).is_ok();
-    for step in &guide.steps {
+    for step in &recorded.steps {
         let is_alone = step.ordinals.len() == 1;
-        let may_come = |ordinal: &usize| {
-            is_wanted(ordinal) || guide.verdicts[*ordinal].acknowledged().is_none()
+        let may_be_included = |ordinal: &usize| {
+            is_wanted(ordinal) || recorded.verdicts[*ordinal].acknowledged().is_none()
         };
-        let is_whole = (is_alone || !takes_one) && step.ordinals.iter().all(may_come);
-        let needs_no_trial = is_alone && is_wanted(&step.ordinals[0]);
-        if is_whole && !needs_no_trial && pass.replay_together(step, &guide.verdicts)? {
+        let can_repeat_call = (is_alone || !takes_one) && step.ordinals.iter().all(may_be_included);
+        let runs_alone_anyway = is_alone && is_wanted(&step.ordinals[0]);
+        if can_repeat_call
+            && !runs_alone_anyway
+            && replay.replay_together(step, &recorded.verdicts)?
+        {
             continue;
         }
-        let is_shared = !is_alone && !step.draws.is_empty();
-        if is_shared && guide.shares.is_none() {
-            let measured = measure_draws(guide, environment, batch);
-            guide.shares = Some(measured.map_err(|error| error.unexpected(environment.index - 1))?);
+        let shares_random_stream = !is_alone && !step.draws.is_empty();
+        if shares_random_stream && recorded.shares.is_none() {
+            let measured = measure_draws(recorded, environment, batch);
+            recorded.shares =
+                Some(measured.map_err(|error| error.unexpected(environment.index - 1))?);
         }
         for ordinal in step.ordinals.iter().copied().filter(is_wanted) {
-            let draws = match guide.shares.as_ref().filter(|_| is_shared) {
+            let draws = match recorded.shares.as_ref().filter(|_| shares_random_stream) {
                 Some(shares) => shares.get(&ordinal).copied().unwrap_or_default(),
                 None => step.draws,
             };
-            pass.replay_alone(ordinal, draws)?;
+            replay.replay_alone(ordinal, draws)?;
         }
     }
-    pass.effects.spent = Some(pass.executor.finish()?);
-    Ok(pass.effects)
+    replay.effects.spent = Some(replay.executor.finish()?);
+    Ok(replay.effects)
 }
 
 impl BatchReplay<'_> {
@@ -92,7 +95,7 @@ impl BatchReplay<'_> {
     fn replay_together(
         &mut self,
         step: &RecordedCall,
-        before: &[Verdict],
+        original_verdicts: &[Verdict],
     ) -> Result<bool, StopReason> {
         if self.failures >= MAX_FAILURES {
             return Ok(false);
@@ -102,8 +105,8 @@ impl BatchReplay<'_> {
             return Ok(false);
         };
         let has_drawn = !step.draws.is_empty();
-        let fits = |(ordinal, result): (&usize, &Returned)| {
-            let is_alike = match (before[*ordinal].acknowledged(), &result.ending) {
+        let matches_original = |(ordinal, result): (&usize, &Returned)| {
+            let is_alike = match (original_verdicts[*ordinal].acknowledged(), &result.ending) {
                 (None, ending) => matches!(ending, Ending::NotYet(_) | Ending::BadCall(_)),
                 (Some(Outcome::Ok(_)), Ending::Ok(_))
                 | (Some(Outcome::Refused(_)), Ending::Refused(_)) => true,
@@ -111,14 +114,15 @@ impl BatchReplay<'_> {
             };
             is_alike && !result.needs_undo
         };
-        let is_sound = step.ordinals.iter().zip(&returned).all(fits)
+        // Keep the call only if no command can have received another command's random bytes, and the timers fit.
+        let can_keep = step.ordinals.iter().zip(&returned).all(matches_original)
             && (!has_drawn || self.executor.drawn() == step.draws)
             && self.draft.first_over_limit(&returned).is_none();
-        match is_sound {
+        match can_keep {
             true => self.keep(&step.ordinals, call, returned),
             false => self.executor.undo(),
         }
-        Ok(is_sound)
+        Ok(can_keep)
     }
 
     fn replay_alone(&mut self, ordinal: usize, draws: Draws) -> Result<(), StopReason> {
@@ -158,11 +162,11 @@ impl BatchReplay<'_> {
 
 /// Measures the random bytes drawn by each command of a shared call. Stops at a command that fails when run alone.
 fn measure_draws(
-    guide: &RecordedBatch,
+    recorded: &RecordedBatch,
     environment: &Environment,
     batch: &Batch,
 ) -> Result<BTreeMap<usize, Draws>, StepError> {
-    let (context, group, published) = &guide.first;
+    let (context, group, published) = &recorded.first;
     let (mut target, mut shares) = (published.target_for_fork(), BTreeMap::new());
     let Some(base) = target.base.clone() else {
         return Ok(shares);
@@ -170,7 +174,7 @@ fn measure_draws(
     target.applied = environment.index - 1;
     let mut instance = fork(context, *group, &base, &mut target)?;
     instance.set_silent(true);
-    for step in guide.steps.iter().filter(|step| step.is_kept) {
+    for step in recorded.steps.iter().filter(|step| step.is_kept) {
         let mut rest = step.draws;
         let width = if rest.is_empty() {
             step.ordinals.len()

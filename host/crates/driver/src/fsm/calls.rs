@@ -1,4 +1,4 @@
-//! The entries that call a machine's commands: batches, timers, and the receipts of its messages.
+//! Applies the log entries that call into the plugin: command batches, timers, and receipts for sent messages.
 //!
 //! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
 //! *head*, to detect divergence. A *verdict* is the replicated result of a command: its outcome, or the reason why it
@@ -46,7 +46,7 @@ pub(super) struct CallApplier<'a> {
 #[derive(Debug, Default)]
 pub(super) struct AppliedEntry {
     pub(super) result: EntryResult,
-    /// What the entry adds to the chain beside its verdicts. None stands for [`ChainLink::Plain`].
+    /// The entry's contribution to the outcome chain, in addition to its verdicts. `None` means [`ChainLink::Plain`].
     pub(super) link: Option<ChainLink>,
     /// The fuel used by the entry's calls, if they may have run on several instances.
     pub(super) fuel: Option<u64>,
@@ -112,7 +112,7 @@ impl CallApplier<'_> {
         &mut self,
         environment: &Environment,
         founders: &[NodeId],
-        round: TimerSelection,
+        selection: TimerSelection,
     ) -> Result<AppliedEntry, StopReason> {
         self.totals.firings += 1;
         let Some((host_state, spec)) = self.replicated.host_state().zip(self.replicated.spec())
@@ -121,18 +121,25 @@ impl CallApplier<'_> {
         };
         let mut effects = if self.lookahead.skips(environment.index) {
             self.snapshots.make_urgent();
-            firing::skip(environment, host_state.timers(), round)
+            firing::skip(environment, host_state.timers(), selection)
         } else {
             let first = Configuration::initial(founders.iter().copied());
             let logged = Some(self.replicated.configuration())
                 .filter(|configuration| configuration.index > 0);
             let timers = (host_state, &spec.limits);
             let members = logged.unwrap_or(&first);
-            let before = self
+            let originally_fired = self
                 .lockstep
                 .as_mut()
                 .and_then(|lockstep| lockstep.fired.take());
-            firing::fire(self.guest, environment, timers, members, round, before)?
+            firing::fire(
+                self.guest,
+                environment,
+                timers,
+                members,
+                selection,
+                originally_fired,
+            )?
         };
         *self.has_chained |= effects.has_overdue();
         if let Some(trap) = Trap::of(&effects.changes, &effects.explanations) {
@@ -162,8 +169,10 @@ impl CallApplier<'_> {
         })
     }
 
-    /// Applies a link entry. Receipts change the host state before their callbacks run, which is safe because they are
-    /// idempotent.
+    /// Applies an entry that changes a message link.
+    ///
+    /// Receipts change the host state before their callbacks run. If a callback is interrupted, the entry is applied
+    /// again, which is safe because receipts are idempotent.
     pub(super) fn apply_link(
         &mut self,
         position: LogId,

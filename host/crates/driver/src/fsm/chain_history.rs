@@ -20,7 +20,7 @@ const MAX_CHECKPOINT_HEADS: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct UnpublishedHeads {
     /// Whether these heads extend the history. If false, they replace it.
-    continues: bool,
+    extends_history: bool,
     pub(super) heads: Vec<ChainHead>,
     pub(super) points: Vec<ChainHead>,
 }
@@ -40,14 +40,16 @@ impl UnpublishedHeads {
 pub(super) struct ChainHistory {
     /// The older heads at multiples of `CHAIN_INTERVAL`.
     sparse: VecDeque<ChainHead>,
+    /// The heads of the most recent entries.
     dense: VecDeque<ChainHead>,
     /// The heads of checkpoints, [with their images](ChainHead::with_image). They arrive later than adjacent heads.
     points: VecDeque<ChainHead>,
 }
 
 impl ChainHistory {
+    /// Moves the heads from `new` into the history, and evicts the oldest beyond the limits.
     pub(super) fn take(&mut self, new: &mut UnpublishedHeads) {
-        if !std::mem::replace(&mut new.continues, true) {
+        if !std::mem::replace(&mut new.extends_history, true) {
             *self = Self::default();
         }
         new.heads.drain(..).for_each(|head| self.push(head));
@@ -84,7 +86,7 @@ impl ChainHistory {
 
     pub(super) fn head_at(&self, index: Index) -> Option<Digest> {
         let point = self.points.iter().copied().find(|head| head.index == index);
-        let near = point.or_else(|| self.heads().rfind(|head| head.index <= index))?;
-        (near.index == index).then_some(near.head)
+        let nearest = point.or_else(|| self.heads().rfind(|head| head.index <= index))?;
+        (nearest.index == index).then_some(nearest.head)
     }
 }

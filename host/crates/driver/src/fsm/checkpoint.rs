@@ -40,8 +40,8 @@ impl Checkpoint<'_> {
                     spec,
                     fills_indexes,
                 } if *self.replicated.phase() == Phase::Empty => {
-                    let tried = self.restore(spec, *image, *fills_indexes);
-                    self.conclude(tried.map(Conclusion::from))
+                    let attempt = self.restore(spec, *image, *fills_indexes);
+                    self.conclude(attempt.map(Conclusion::from))
                 }
                 _ => Ok(self.replicated.refusal().into()),
             };
@@ -54,8 +54,8 @@ impl Checkpoint<'_> {
                 Ok(Verdict::SKIPPED.into())
             }
             Body::Activate(new) => {
-                let tried = self.activate(&spec, new);
-                self.conclude(tried)
+                let attempt = self.activate(&spec, new);
+                self.conclude(attempt)
             }
             Body::Restore { fresh: true, .. } if !self.replicated.is_fresh() => {
                 self.conclude(Err(in_use().into()))
@@ -65,22 +65,23 @@ impl Checkpoint<'_> {
                 fills_indexes,
                 ..
             } => {
-                let tried = self.restore(&spec, *image, *fills_indexes);
-                self.finish_upload_entry(tried)
+                let attempt = self.restore(&spec, *image, *fills_indexes);
+                self.finish_upload_entry(attempt)
             }
             Body::Rollback(rollback) => {
-                let tried = self.roll_back(spec, rollback);
-                self.finish_upload_entry(tried)
+                let attempt = self.roll_back(spec, rollback);
+                self.finish_upload_entry(attempt)
             }
             _ => self.take(spec, body),
         }
     }
 
+    /// Completes a restore or rollback entry, which may have read an uploaded snapshot.
     fn finish_upload_entry(
         &mut self,
-        tried: Result<ChainLink, StepError>,
+        attempt: Result<ChainLink, StepError>,
     ) -> Result<Conclusion, StopReason> {
-        let conclusion = self.conclude(tried.map(Conclusion::from))?;
+        let conclusion = self.conclude(attempt.map(Conclusion::from))?;
         if conclusion.saved.is_none() {
             // Request a checkpoint soon, so that this entry is not replayed. A replay needs the upload, which will
             // expire.
@@ -94,9 +95,12 @@ impl Checkpoint<'_> {
     }
 
     /// Converts a guest failure into an outcome. Any attempt to save restarts the count toward the next checkpoint.
-    fn conclude(&mut self, tried: Result<Conclusion, StepError>) -> Result<Conclusion, StopReason> {
-        let conclusion = match tried {
-            // A skip or an upgrade by log replay, which has already restarted the count.
+    fn conclude(
+        &mut self,
+        attempt: Result<Conclusion, StepError>,
+    ) -> Result<Conclusion, StopReason> {
+        let conclusion = match attempt {
+            // Success without a snapshot means a skip or an upgrade by log replay. Both have already reset the backlog.
             Ok(conclusion) if conclusion.saved.is_none() => return Ok(conclusion),
             Ok(conclusion) => conclusion,
             Err(StepError::Stop(stop)) => return Err(stop),
@@ -112,7 +116,7 @@ impl Checkpoint<'_> {
 
     /// Applies a checkpoint, an export or an epoch change.
     fn take(&mut self, spec: MachineSpec, body: &Body) -> Result<Conclusion, StopReason> {
-        let tried = match (body, self.guest.mode()) {
+        let attempt = match (body, self.guest.mode()) {
             _ if self.is_skipped() => {
                 self.snapshots.reset_backlog();
                 Ok(Verdict::SKIPPED.into())
@@ -121,7 +125,7 @@ impl Checkpoint<'_> {
             (_, Mode::Logical) => self.save_logical(&spec).map(Into::into),
             _ => Ok(self.save_image(&spec, *body == Body::Export)?.into()),
         };
-        let conclusion = self.conclude(tried)?;
+        let conclusion = self.conclude(attempt)?;
         if let (Some(base), None) = (self.guest.base(), conclusion.saved) {
             let tail = self.position.index.saturating_sub(base.from);
             self.outbox.progress(Progress::CheckpointFailed { tail });

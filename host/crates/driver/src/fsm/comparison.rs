@@ -14,12 +14,12 @@ use super::verdict::Verdict;
 use crate::payload::Batch;
 use crate::task::Outcome;
 
-/// The differences that a rerun has found so far.
+/// The differences found so far while replaying a log with its original plugin and another plugin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// Commands that both plugins got.
+    /// The number of commands that both plugins executed.
     pub commands: u64,
-    /// Commands that had failed or were told to wait. They stay without effect.
+    /// The number of commands that originally failed or had to wait, and therefore have no effect in the replay.
     pub left_out: u64,
     pub differences: u64,
     pub examples: Vec<Difference>,
@@ -50,7 +50,7 @@ pub enum TimerState {
     /// The timer fires at this time, in nanoseconds since the Unix epoch.
     Due(u64),
     Dormant,
-    /// The plugin has no method for it.
+    /// The plugin lacks the timer's method.
     Stranded,
 }
 
@@ -77,7 +77,8 @@ impl Comparison {
             self.commands += 1;
             let is_delivery = batch.delivery().is_some();
             let differs = match other {
-                // The sender of a message has got these very bytes, and may keep them in its state.
+                // A client's answer need only be equivalent. The answer to a message must be identical, because the
+                // sending fsm may have stored its exact bytes.
                 Verdict::Applied(would_be) if !is_delivery => !was.is_like(would_be),
                 _ => actual != other,
             };
@@ -117,41 +118,44 @@ impl Comparison {
         for (command, _, outcome) in fired(other) {
             candidate.entry(command).or_default().push_back(outcome);
         }
-        let mut note = |command: &Bytes, both: [Option<&Outcome>; 2]| {
-            // Two plugins fill different indexes, and only a failure of that is a loss.
-            let fills = command == FILL_INDEXES && !matches!(both[1], Some(Outcome::Failed(_)));
+        let mut compare = |command: &Bytes, both: [Option<&Outcome>; 2]| {
+            // The plugins may have different indexes, so the index backfill timer counts as a difference only if it
+            // fails under the other plugin.
+            let is_harmless_backfill =
+                command == FILL_INDEXES && !matches!(both[1], Some(Outcome::Failed(_)));
             let is_same = matches!(both, [Some(was), Some(would_be)] if was.is_like(would_be));
-            if !is_same && !fills {
+            if !is_same && !is_harmless_backfill {
                 let describe = || ((index, command.clone()), both.map(|timer| timer.cloned()));
                 self.timers.add(describe);
             }
         };
         for (command, _, was) in fired(actual) {
             let would_be = candidate.get_mut(command).and_then(VecDeque::pop_front);
-            note(command, [Some(was), would_be]);
+            compare(command, [Some(was), would_be]);
         }
         for (command, outcomes) in candidate {
             for outcome in outcomes {
-                note(command, [None, Some(outcome)]);
+                compare(command, [None, Some(outcome)]);
             }
         }
     }
 }
 
+/// Compares two lists item by item, and records the differences in `summary`.
 fn add_lists<T: Clone>(
-    tally: &mut DifferenceSummary<Index, T>,
+    summary: &mut DifferenceSummary<Index, T>,
     index: Index,
     [actual, other]: &[Vec<T>; 2],
     is_same: impl Fn(&T, &T) -> bool,
 ) {
     // Strip the common suffix, so that one added or removed item does not shift all later items.
     let ends = actual.iter().rev().zip(other.iter().rev());
-    let same = ends.take_while(|&(one, other)| is_same(one, other)).count();
-    let both = [actual, other].map(|list| &list[..list.len() - same]);
+    let common_suffix = ends.take_while(|&(one, other)| is_same(one, other)).count();
+    let both = [actual, other].map(|list| &list[..list.len() - common_suffix]);
     for at in 0..both[0].len().max(both[1].len()) {
         let pair = both[0].get(at).zip(both[1].get(at));
         if !pair.is_some_and(|(one, other)| is_same(one, other)) {
-            tally.add(|| (index, both.map(|list| list.get(at).cloned())));
+            summary.add(|| (index, both.map(|list| list.get(at).cloned())));
         }
     }
 }

@@ -18,7 +18,8 @@ pub struct Trap {
 }
 
 impl Trap {
-    /// Finds the trap of an entry that has fired timers. No timer follows one that has failed, so there is at most one.
+    /// Returns the trap, if any, of an entry that fired timers. A failure stops the entry from firing more timers, so
+    /// the trap belongs to the last timer fired.
     pub(super) fn of(changes: &[Change], explanations: &Explanations) -> Option<Self> {
         let explanation = explanations.values().next_back()?.clone();
         let (command, due, _) = fired(changes).last()?;

@@ -78,10 +78,10 @@ pub(super) struct Effects {
     /// One verdict per command, or `None` for a command that was not run.
     pub(super) verdicts: Vec<Option<Verdict>>,
     pub(super) explanations: Explanations,
-    /// Each command had a call of its own, although the guest takes several at once.
+    /// Whether the commands ran in separate calls although the guest accepts several per call.
     pub(super) one_by_one: bool,
     pub(super) fuel_of_failed: u64,
-    /// The random bytes of the calls that were kept, by their first command, and of the commands that were undone.
+    /// The random bytes drawn by each kept call (keyed by its first command) and by each undone command.
     pub(super) draws: BTreeMap<usize, Draws>,
     /// The changes to the host state, in order. This and the following fields apply only to machines with methods.
     pub(super) changes: Vec<Change>,
@@ -89,7 +89,7 @@ pub(super) struct Effects {
     pub(super) undone: Vec<usize>,
     /// The first command of each call that was kept.
     pub(super) calls: Vec<usize>,
-    /// The calls for timers, or of a replay, that were kept.
+    /// The kept calls that cannot be derived from the log entry: timer calls, and the calls made by a replay.
     pub(super) fired: Vec<Call>,
     pub(super) spent: Option<ExecutionCost>,
 }
@@ -123,7 +123,7 @@ impl Effects {
         effects
     }
 
-    /// Notes the random bytes of a call that begins with this command, or that was undone for it.
+    /// Records the random bytes drawn by a call. `ordinal` is its first command, or the command that caused its undo.
     pub(super) fn record_draws(&mut self, ordinal: usize, draws: Draws) {
         match draws.is_empty() {
             true => self.draws.remove(&ordinal),

@@ -12,7 +12,7 @@ use coracle_contract::{Effect, Returned, Schema};
 
 use super::timers::Timers;
 
-/// For each key that calls have used: the command that is now set, or `None` after a cancellation.
+/// Maps a timer's key (its method and argument values) to the command that is now set, or `None` if cancelled.
 type Changes = BTreeMap<TimerKey, Option<Bytes>>;
 
 /// Tracks equal timers through the calls of one entry, whose effects are not yet in the table.
@@ -52,11 +52,12 @@ impl<'a> EqualTimers<'a> {
         }
     }
 
-    /// Notes that the last call is not undone.
+    /// Makes the last call's timer changes visible to later calls. Not called if that call is undone.
     pub(super) fn keep(&mut self) {
         self.kept.extend(mem::take(&mut self.last_call));
     }
 
+    /// Records `effect`, and returns the equal but differently encoded timers that it must cancel.
     fn replaced_by(&mut self, effect: &Effect, index: &TimerIndex) -> Option<Vec<Bytes>> {
         let (Effect::Set { command, .. } | Effect::Cancel { command }) = effect else {
             return None;

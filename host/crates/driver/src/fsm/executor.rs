@@ -17,7 +17,7 @@ use super::sends::SendTracker;
 use super::stop::StopReason;
 use super::verdict::Call;
 
-/// The guest in the middle of an entry.
+/// Executes the guest calls of one log entry.
 #[derive(Debug)]
 pub(super) struct EntryExecutor<'a> {
     guest: &'a mut Guest,
@@ -60,7 +60,7 @@ impl<'a> EntryExecutor<'a> {
         &mut self,
         call: &Call,
     ) -> Result<Result<Vec<Returned>, Failure>, StopReason> {
-        self.recover()?;
+        self.ensure_instance()?;
         let called = self.guest.call_methods(self.environment, call)?;
         let called = called.and_then(|(mut returned, fuel)| {
             let schema = self.guest.schema();
@@ -95,6 +95,7 @@ impl<'a> EntryExecutor<'a> {
         self.guest.live().map(Instance::drawn).unwrap_or_default()
     }
 
+    /// Accepts the last call, so that it is replayed if a later call has to be undone.
     pub(super) fn keep(&mut self, call: Call) {
         self.spent.kept += self.fuel;
         self.kept.push(call);
@@ -102,6 +103,7 @@ impl<'a> EntryExecutor<'a> {
         self.equal_timers.keep();
     }
 
+    /// Undoes the last call by dropping the instance, which is rebuilt when next needed.
     pub(super) fn undo(&mut self) {
         self.spent.wasted += self.fuel;
         self.spent.undone += 1;
@@ -111,17 +113,17 @@ impl<'a> EntryExecutor<'a> {
     /// Leaves the guest in the state after the kept calls, and returns the cost of all calls.
     pub(super) fn finish(mut self) -> Result<ExecutionCost, StopReason> {
         if self.guest.live().is_none() {
-            self.repeat()?;
+            self.replay_kept_calls()?;
         }
         Ok(self.spent)
     }
 
     /// Rebuilds a dropped instance and takes a savepoint, so that the next undo is cheap.
-    fn recover(&mut self) -> Result<(), StopReason> {
+    fn ensure_instance(&mut self) -> Result<(), StopReason> {
         if self.guest.live().is_some() {
             return Ok(());
         }
-        self.repeat()?;
+        self.replay_kept_calls()?;
         if !self.kept.is_empty() {
             // Drop the old savepoint first, or every modified page would be copied for it.
             self.savepoint = None;
@@ -131,7 +133,8 @@ impl<'a> EntryExecutor<'a> {
         Ok(())
     }
 
-    fn repeat(&mut self) -> Result<(), StopReason> {
+    /// Rebuilds the instance from the savepoint or the previous entry, and replays the kept calls.
+    fn replay_kept_calls(&mut self) -> Result<(), StopReason> {
         let index = self.environment.index;
         let rebuilt = match &self.savepoint {
             Some(savepoint) => self.guest.roll_back(savepoint),

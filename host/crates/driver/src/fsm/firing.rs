@@ -26,9 +26,10 @@ use crate::task::Outcome;
 /// Which timers an entry fires.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum TimerSelection {
-    /// All due timers. `least_step` is set only for an entry with ordered timers.
+    /// All due timers. If `least_step` is set, overdue timers that other timers set are ordered by due time.
     All { least_step: Option<u64> },
-    /// Only answers, which thus need no entry of their own. The other timers keep the pace that their alarm sets.
+    /// Only the timers that deliver answers to sent messages. They fire in the entry that records the receipts, which
+    /// saves an entry. Other timers wait for the regular schedule.
     Answers,
 }
 
@@ -42,12 +43,12 @@ impl TimerSelection {
 
     fn due(self, timers: &Timers, time: u64) -> impl Iterator<Item = (&Bytes, FiringOrder)> {
         let takes_all = matches!(self, Self::All { .. });
-        let looked_at = if takes_all {
+        let scan_limit = if takes_all {
             usize::MAX
         } else {
             MAX_FIRED_TIMERS
         };
-        let due = timers.due_at(time).take(looked_at);
+        let due = timers.due_at(time).take(scan_limit);
         due.filter(move |(command, _)| takes_all || answered_link(command).is_some())
     }
 }
@@ -66,25 +67,27 @@ struct TimerExecution<'a> {
 }
 
 /// Fires the earliest due timers, with one verdict for each. `members` is the current configuration. In a replay,
-/// `before` holds the timers that the entry originally fired.
+/// `originally_fired` holds the timers that the entry originally fired.
 pub(super) fn fire(
     guest: &mut Guest,
     environment: &Environment,
     (host_state, limits): (&HostState, &Limits),
     members: &Configuration,
-    round: TimerSelection,
-    mut before: Option<FiredTimers>,
+    selection: TimerSelection,
+    mut originally_fired: Option<FiredTimers>,
 ) -> Result<Effects, StopReason> {
     let mut firing = TimerExecution {
         executor: EntryExecutor::new(guest, environment, host_state),
         limits,
         draft: host_state.draft(limits),
-        overdue: OverdueTimers::new(environment.time, round.least_step()),
+        overdue: OverdueTimers::new(environment.time, selection.least_step()),
         effects: Effects::new(0),
         bytes: 0,
         has_links: host_state.links().is_some(),
     };
-    let mut table = round.due(host_state.timers(), environment.time).peekable();
+    let mut table = selection
+        .due(host_state.timers(), environment.time)
+        .peekable();
     loop {
         // Skip the timers that earlier calls of this entry have cancelled or moved.
         while table
@@ -106,11 +109,17 @@ pub(super) fn fire(
             false => Call::of_timer(stream, place.due, &command),
         };
         let mut can_continue = false;
-        call.draws = before.as_mut().and_then(|fired| fired.take(&command));
-        if before.is_none() || call.draws.is_some() {
-            can_continue = firing.fire(&command, place, call)? && !firing.is_full();
+        call.draws = originally_fired
+            .as_mut()
+            .and_then(|fired| fired.take(&command));
+        if originally_fired.is_none() || call.draws.is_some() {
+            can_continue = firing.fire(&command, place, call)? && !firing.has_reached_limit();
         }
-        if !can_continue && !before.as_ref().is_some_and(|fired| fired.has_more(stream)) {
+        if !can_continue
+            && !originally_fired
+                .as_ref()
+                .is_some_and(|fired| fired.has_more(stream))
+        {
             break;
         }
     }
@@ -118,9 +127,16 @@ pub(super) fn fire(
     Ok(firing.effects)
 }
 
-/// Returns the effects of a skipped timer entry, which keep the timer that stopped the host from firing again at once.
-pub(super) fn skip(environment: &Environment, timers: &Timers, round: TimerSelection) -> Effects {
-    let due = round.due(timers, environment.time).take(MAX_FIRED_TIMERS);
+/// Returns the effects of a timer entry that an operator has skipped. The due timers become dormant, so that the timer
+/// that halted the replica does not fire again at once.
+pub(super) fn skip(
+    environment: &Environment,
+    timers: &Timers,
+    selection: TimerSelection,
+) -> Effects {
+    let due = selection
+        .due(timers, environment.time)
+        .take(MAX_FIRED_TIMERS);
     let changes = due.map(|(command, place)| Change::Fired {
         command: command.clone(),
         due: place.due,
@@ -132,7 +148,8 @@ pub(super) fn skip(environment: &Environment, timers: &Timers, round: TimerSelec
 }
 
 impl TimerExecution<'_> {
-    /// Fires a timer. Returns false after a failure, which ends the round because its fuel differs between replicas.
+    /// Fires a timer, and returns false if the call failed. No more timers may fire then: the entry's work limit counts
+    /// fuel, and a failed call's fuel differs between replicas.
     fn fire(
         &mut self,
         command: &Bytes,
@@ -176,6 +193,7 @@ impl TimerExecution<'_> {
         Ok(can_continue)
     }
 
+    /// Keeps or undoes a timer call that has returned, and records its effects.
     fn take(
         &mut self,
         ordinal: usize,
@@ -197,7 +215,8 @@ impl TimerExecution<'_> {
         self.effects.changes.extend(overdue);
     }
 
-    fn is_full(&self) -> bool {
+    /// Returns true if the entry has reached a limit on its work.
+    fn has_reached_limit(&self) -> bool {
         let spent = self.executor.spent();
         self.effects.verdicts.len() >= MAX_FIRED_TIMERS
             || self.bytes >= MAX_FIRED_BYTES

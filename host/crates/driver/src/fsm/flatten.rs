@@ -14,7 +14,7 @@ use crate::SnapshotReader;
 /// The number of pages per extent. Changing it prevents deduplication against earlier backups.
 const EXTENT_PAGES: u32 = 128;
 
-/// Gives the extents of an image, in ascending order.
+/// Reads the extents of an image in ascending order.
 pub struct Extents<'a> {
     /// The snapshot's layers, lowest first.
     layers: Vec<Layer<'a>>,
@@ -43,21 +43,25 @@ impl<'a> Extents<'a> {
 
     /// Returns the next extent, or `None` at the end. An extent whose pages are all zeros is empty.
     pub fn next_extent(&mut self) -> Result<Option<Vec<u8>>, Fault> {
-        let firsts = self
+        let next_page_numbers = self
             .layers
             .iter()
             .filter_map(|layer| Some(layer.next.as_ref()?.0));
-        let Some(first) = firsts.min().map(|page| page - page % EXTENT_PAGES) else {
+        let Some(first) = next_page_numbers
+            .min()
+            .map(|page| page - page % EXTENT_PAGES)
+        else {
             return Ok(None);
         };
+        // Higher layers are read later, so their pages overwrite those of lower layers.
         let mut is_used = [false; EXTENT_PAGES as usize];
         for layer in &mut self.layers {
-            let held = layer.next.take();
-            let mut next = held.as_ref().map(|(number, page)| (*number, page));
+            let peeked = layer.next.take();
+            let mut next = peeked.as_ref().map(|(number, page)| (*number, page));
             while let Some((number, page)) = next {
-                let disorder =
+                let out_of_order =
                     || Fault::Host(format!("page {number} of the image is out of order"));
-                let at = number.checked_sub(first).ok_or_else(disorder)? as usize;
+                let at = number.checked_sub(first).ok_or_else(out_of_order)? as usize;
                 if at >= is_used.len() {
                     layer.next = Some((number, *page));
                     break;

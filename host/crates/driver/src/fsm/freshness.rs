@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_was_overtaken_makes_no_state_older() {
+    fn stale_confirmations_are_ignored() {
         let mut freshness = Freshness::default();
         freshness.confirmed(GROUP, 8, Instant(20));
         freshness.confirmed(GROUP, 7, Instant(10));

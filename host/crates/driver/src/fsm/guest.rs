@@ -41,7 +41,8 @@ pub(super) struct Guest {
     /// The history's base, or `None` before `Create` and after `Retire`. Readers detect a new history by this pointer.
     base: Option<Arc<Base>>,
     call_records: CallRecords,
-    /// The rows after the last migration entry above the base. A rebuild takes them instead of repeating such entries.
+    /// The index and resulting rows of the last migration entry after the base. A rebuild reuses these rows instead of
+    /// migrating again.
     replaced_rows: Option<(Index, Rows)>,
     /// The live instance, or `None` until it is rebuilt.
     live: Option<Instance>,
@@ -119,7 +120,7 @@ impl Guest {
         self.frozen.as_ref().map_or(base, |frozen| frozen.at)
     }
 
-    /// Forgets the calls that no rebuild repeats, for a replica that never goes back to its base.
+    /// Drops the call records up to the newest image. Valid only for a replica that never rebuilds from its base.
     pub(super) fn forget_call_records(&mut self) {
         let needed = self.rebuilds_after() + 1;
         self.call_records = self.call_records.split_off(&needed);
@@ -192,7 +193,7 @@ impl Guest {
         self.baseline = ImageBaseline::default();
     }
 
-    /// Replaces the history by one that has only this base, or by none. Nothing is started yet.
+    /// Discards the history and sets a new base, if any. Does not start an instance.
     pub(super) fn reset(&mut self, base: Option<Base>) {
         self.unload();
         self.base = base.map(Arc::new);
@@ -227,10 +228,10 @@ impl Guest {
     pub(super) fn begin(&mut self, base: Base) -> Result<StartKind, StepError> {
         // Drop the live instance first, because two instances would need twice the memory.
         self.discard();
-        let (instance, made) = self.first_instance(&base)?;
+        let (instance, start_kind) = self.first_instance(&base)?;
         self.call_records.clear();
         self.begin_with(instance, base, ImageBaseline::default());
-        Ok(made)
+        Ok(start_kind)
     }
 
     /// Begins a new history with this base, and repeats the calls of the old one up to `applied`.
@@ -242,7 +243,7 @@ impl Guest {
         Ok(())
     }
 
-    /// Starts an instance that may begin the next history. The live one is dropped first, to need the memory only once.
+    /// Starts an instance that may begin the next history. Drops the live instance first, so that only one uses memory.
     pub(super) fn start_successor(
         &mut self,
         spec: &MachineSpec,
@@ -297,11 +298,11 @@ impl Guest {
             return Ok(());
         };
         let (context, group) = (&self.context, self.group);
-        let (mut instance, made) = match &self.frozen {
+        let (mut instance, start_kind) = match &self.frozen {
             Some(frozen) => (frozen.fork(&*context.machines, &base.spec, false)?, None),
             None => base
                 .start(context, group, false)
-                .map(|(instance, made)| (instance, Some(made)))?,
+                .map(|(instance, start_kind)| (instance, Some(start_kind)))?,
         };
         if let Some((index, rows)) = self
             .replaced_rows
@@ -312,7 +313,7 @@ impl Guest {
             instance.replace_rows(rows.clone())?;
         }
         instance.replay(context, group, applied, &self.call_records)?;
-        match made {
+        match start_kind {
             None => {}
             Some(StartKind::Loaded(frozen, baseline)) => {
                 (self.frozen, self.baseline) = (Some(frozen), baseline);
@@ -533,12 +534,13 @@ impl Guest {
         };
         let options = self.context.options.for_memory(live.memory_bytes());
         let options = options.backed_off(self.freezes_since_failure);
-        // A flush that ran out of disk space waits for the next regular freeze.
+        // A freeze flushes the rows. If the last image still needs a flush, the disk was full, so wait for the next
+        // regular freeze instead of retrying after every entry.
         let frozen_rows = self.frozen.as_ref().and_then(|frozen| frozen.image.rows());
-        let is_put_off = frozen_rows.is_some_and(Rows::is_flush_due);
+        let is_flush_postponed = frozen_rows.is_some_and(Rows::is_flush_due);
         if self.frozen.is_none()
             || options.freezes_after(&self.unfrozen)
-            || (live.rows().is_some_and(Rows::is_flush_due) && !is_put_off)
+            || (live.rows().is_some_and(Rows::is_flush_due) && !is_flush_postponed)
             || live.touched_pages() > options.freeze_pages
         {
             self.freeze()?;
@@ -566,7 +568,7 @@ impl Guest {
     /// Each freeze keeps only the copies modified since the previous one.
     pub(super) fn freeze_idle(&mut self) -> Result<(), StopReason> {
         self.freeze()?;
-        // This changes no page, so readers keep what they have.
+        // The second image has the same contents, so it need not be published to readers.
         if let (Some(frozen), Some(live)) = (&mut self.frozen, &mut self.live) {
             frozen.image = live.freeze()?.image;
         }

@@ -36,7 +36,8 @@ pub(super) struct HostState {
     observes_members: bool,
     /// The links, or `None` if the fsm never had one and so behaves as in releases without messages.
     links: Option<Links>,
-    /// The links on which sends must wait. Snapshots have them in the mark of the operation.
+    /// The links that a two-phase operation has *sealed*: sends on them must wait. Snapshots store this set in the
+    /// mark.
     sealed: BTreeSet<String>,
     /// The work that the current entry has dropped. Empty between entries.
     dropped: Vec<DroppedWork>,
@@ -87,7 +88,8 @@ impl HostState {
         all.filter(|command| !is_host_timer(command))
     }
 
-    /// The commands of the timers for which a plugin with this schema, or without one, has no method.
+    /// Returns the commands of the timers that could not fire under `schema`, because their method is missing or is a
+    /// query.
     pub(super) fn stranded(&self, schema: Option<&Schema>) -> impl Iterator<Item = &Bytes> {
         self.own_timers().filter(move |command| {
             let method = schema.and_then(|schema| schema.method(method_of(command)));
@@ -269,7 +271,8 @@ impl HostState {
         self.sealed = links;
     }
 
-    /// Closes a queue that was sealed, fences its generation, and wakes the calls that waited for the seal.
+    /// Closes a sealed link's queue, prevents its generation from being reopened, and wakes the calls that waited to
+    /// send. If `give_up` is true, closes the queue even if it still has messages.
     pub(super) fn close_sealed(
         &mut self,
         (position, entry): (LogId, &Environment),
@@ -325,7 +328,7 @@ impl HostState {
         self.timers.unblock(link);
     }
 
-    /// Replaces the links with those of a snapshot, and holds them.
+    /// Replaces the links with those of a snapshot, and pauses them.
     pub(super) fn replace_links(&mut self, position: LogId, saved: Option<Links>) {
         if saved.is_some() || self.links.is_some() {
             let live = self.links.take().unwrap_or_default();
@@ -354,7 +357,7 @@ impl HostState {
         changes: &[Change],
         limits: &Limits,
     ) -> u64 {
-        let (mut digest, mut freed) = (0, BTreeSet::new());
+        let (mut digest, mut links_with_freed_space) = (0, BTreeSet::new());
         for change in changes {
             match change {
                 Change::Fired {
@@ -365,15 +368,17 @@ impl HostState {
                     let link = self.links.as_ref().and_then(|_| answered_link(command));
                     let is_ok = matches!(outcome, Outcome::Ok(_));
                     let awaited = self.record_wait(outcome);
-                    let stays = awaited.is_some() || (link.is_some() && !is_ok);
-                    self.timers.fired(command, *due, outcome, stays);
-                    if !stays && matches!(outcome, Outcome::Refused(_) | Outcome::NotYet(_)) {
+                    // Keep the timer as dormant if it waits for queue space, or carries an answer that was not handled.
+                    let stays_dormant = awaited.is_some() || (link.is_some() && !is_ok);
+                    self.timers.fired(command, *due, outcome, stays_dormant);
+                    if !stays_dormant && matches!(outcome, Outcome::Refused(_) | Outcome::NotYet(_))
+                    {
                         self.record_dropped_timer(command, "its method refused or waited");
                     }
                     if let Some(link) = awaited {
                         self.timers.block(command, link);
                     }
-                    freed.extend(link.filter(|_| is_ok));
+                    links_with_freed_space.extend(link.filter(|_| is_ok));
                 }
                 Change::Effect(_, Effect::Send(message)) => {
                     let sent = self
@@ -397,7 +402,7 @@ impl HostState {
                 Change::Overdue { command, ready } => self.timers.bring_forward(command, *ready),
             }
         }
-        for link in freed {
+        for link in links_with_freed_space {
             self.release(entry, link, limits);
         }
         mix_digest(digest, &[&self.events.digest().to_le_bytes()])

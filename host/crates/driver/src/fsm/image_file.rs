@@ -113,11 +113,11 @@ pub(super) fn write_pages(
 
 /// Encodes a block's header and body from the first `numbers.len()` pages.
 pub(super) fn block(numbers: &[u32], pages: &[Page]) -> [Vec<u8>; 2] {
-    let packed = block::compress(pages[..numbers.len()].as_flattened());
+    let compressed = block::compress(pages[..numbers.len()].as_flattened());
     let mut head = vec![numbers.len() as u8];
     head.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
-    head.extend((packed.len() as u32).to_le_bytes());
-    [head, packed]
+    head.extend((compressed.len() as u32).to_le_bytes());
+    [head, compressed]
 }
 
 fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), StopReason> {
@@ -125,7 +125,8 @@ fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), StopReaso
     read.map_err(|fault| StepError::of(Step::Snapshot, fault).unexpected(0))
 }
 
-/// Loads the image of a file whose rows were just read. The outer error is that of the file.
+/// Loads a file's image. `reader` must be positioned after the rows. The outer error means that the file could not be
+/// read, and the inner error that the image could not be loaded.
 pub(super) fn load(
     machines: &dyn Machines,
     spec: &MachineSpec,
@@ -180,10 +181,10 @@ impl<'a> PageSource<'a> {
         if len > block::get_maximum_output_size(count * PAGE_BYTES) {
             return Err(malformed());
         }
-        let packed = self.read_exact(len)?;
+        let compressed = self.read_exact(len)?;
         self.pages.resize(count, [0; PAGE_BYTES]);
         self.pages_read = 0;
-        match block::decompress_into(&packed, self.pages.as_flattened_mut()) {
+        match block::decompress_into(&compressed, self.pages.as_flattened_mut()) {
             Ok(bytes) if bytes == count * PAGE_BYTES => Ok(true),
             _ => Err(malformed()),
         }

@@ -163,7 +163,7 @@ impl Instance {
         self.schema.is_none() && self.machine.asks_caller()
     }
 
-    /// The random bytes of its last call.
+    /// Returns the range of random bytes that the last call drew.
     pub(super) fn drawn(&self) -> Draws {
         self.machine.drawn()
     }
@@ -305,10 +305,10 @@ impl Instance {
         call_record: Option<&CallRecord>,
     ) -> Result<(), StepError> {
         let asks_caller = self.asks_caller();
-        let as_it_was = CallRecord::default();
+        let default_record = CallRecord::default();
         let call_record = match call_record {
             None if !asks_caller => return self.call(environment, batch.frame()).map(drop),
-            call_record => call_record.unwrap_or(&as_it_was),
+            call_record => call_record.unwrap_or(&default_record),
         };
         for ordinals in call_record.calls(batch.len(), self.takes_one()) {
             match self.schema.is_some() {
@@ -378,7 +378,7 @@ impl Instance {
         let written = self.machine.snapshot(environment, sink);
         written.map_err(|fault| StepError::of(Step::Snapshot, fault))?;
         let mut needs = self.needs();
-        // Memory never shrinks, so what it had before may be mostly free.
+        // If the call did not grow the memory, its need is unknown: memory never shrinks, and may be mostly unused.
         if needs.memory_bytes == before {
             needs.memory_bytes = 0;
         }

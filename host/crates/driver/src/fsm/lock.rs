@@ -1,4 +1,4 @@
-//! Locks on what a worker shares with its readers and its saver.
+//! A helper for locking the mutexes shared by the threads that apply entries, answer queries and save snapshots.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

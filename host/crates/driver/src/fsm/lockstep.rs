@@ -25,7 +25,7 @@ pub(super) struct Lockstep {
     pub(super) fired: Option<FiredTimers>,
 }
 
-/// A call that was kept, or a command that was refused in one that was undone.
+/// A call whose effects were kept, or a single refused command whose call was undone.
 #[derive(Debug, Clone)]
 pub(super) struct RecordedCall {
     /// The commands' ordinals: non-empty and ascending.
@@ -48,7 +48,8 @@ pub(super) struct RecordedBatch {
 /// The timers that an entry fired on the first replica.
 #[derive(Debug)]
 pub(super) struct FiredTimers {
-    /// The random streams of each timer, by its command, as far as the other replica has not fired it yet.
+    /// The random streams that each timer used, keyed by its command. A stream is removed when the second replica uses
+    /// it.
     streams: BTreeMap<Bytes, VecDeque<u32>>,
     /// The timers that were due and had to wait for a later entry.
     postponed: BTreeSet<Bytes>,
@@ -84,7 +85,8 @@ impl Lockstep {
 }
 
 impl RecordedBatch {
-    /// The ordinals of the commands that stay without effect.
+    /// Returns the ordinals of the commands to omit from the replay: all except those that ran and succeeded or were
+    /// refused.
     pub(super) fn withheld(&self) -> Vec<usize> {
         let all = 0..self.verdicts.len();
         all.filter(|ordinal| self.verdicts[*ordinal].acknowledged().is_none())
@@ -122,7 +124,8 @@ impl FiredTimers {
         Some(Draws { stream, from, to })
     }
 
-    /// Returns true if the entry must keep firing, because the remaining timers have their random numbers only in it.
+    /// Returns true if the replay must fire more timers in this entry. Random streams belong to an entry, so a timer
+    /// that fired later would get different numbers. `fired` bounds the extra work.
     pub(super) fn has_more(&self, fired: u32) -> bool {
         !self.streams.is_empty() && (fired as usize) < 2 * MAX_FIRED_TIMERS
     }

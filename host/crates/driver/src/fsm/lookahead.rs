@@ -22,7 +22,7 @@ pub(super) struct Lookahead {
     commit: Index,
     /// The index of the last scanned entry.
     scanned: Index,
-    /// The entries that are skipped. Of those below the newest snapshot only the last matters.
+    /// The indexes of the skipped entries. Among those that the newest snapshot covers, only the highest is needed.
     skipped: BTreeSet<Index>,
     /// The first entry that retires the fsm.
     end: Option<Index>,

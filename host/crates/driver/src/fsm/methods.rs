@@ -32,9 +32,9 @@ struct BatchExecution<'a> {
     /// The number of failed commands.
     failures: u32,
     /// The maximum number of commands in the next call.
-    width: usize,
+    max_call_size: usize,
     /// Commands below this ordinal run one per call, to find the one that failed a shared call.
-    single_below: usize,
+    isolate_below: usize,
     /// An undone command, which gets its verdict once the preceding commands have run again.
     undone: Option<(usize, UndoReason)>,
 }
@@ -54,7 +54,7 @@ pub(super) fn call(
     (host_state, limits): (&HostState, &Limits),
     failures: u32,
 ) -> Result<Effects, StopReason> {
-    let mut pass = BatchExecution {
+    let mut execution = BatchExecution {
         executor: EntryExecutor::new(guest, environment, host_state),
         batch,
         host_state,
@@ -63,16 +63,16 @@ pub(super) fn call(
         effects: Effects::new(batch.len()),
         cutoff: Cutoff::default(),
         failures,
-        width: ordinals.len(),
-        single_below: 0,
+        max_call_size: ordinals.len(),
+        isolate_below: 0,
         undone: None,
     };
     let mut rest = ordinals;
     while !rest.is_empty() {
-        rest = &rest[pass.step(rest)?..];
+        rest = &rest[execution.step(rest)?..];
     }
-    pass.effects.spent = Some(pass.executor.finish()?);
-    Ok(pass.effects)
+    execution.effects.spent = Some(execution.executor.finish()?);
+    Ok(execution.effects)
 }
 
 impl BatchExecution<'_> {
@@ -96,7 +96,7 @@ impl BatchExecution<'_> {
             Some((_, UndoReason::Ended(ending))) => {
                 self.effects.add_undone(first, &ending);
                 self.note(first);
-                self.width = 1;
+                self.max_call_size = 1;
             }
             Some((_, UndoReason::Failed(failure))) => self.fail(first, failure),
             None if self.failures >= MAX_FAILURES => {
@@ -107,20 +107,23 @@ impl BatchExecution<'_> {
         Ok(1)
     }
 
-    /// The commands of the next call.
+    /// Selects the commands for the next call: at most `max_call_size`, and only those before an undone command.
     fn next_call<'o>(&self, rest: &'o [usize]) -> &'o [usize] {
         let end = self
             .undone
             .as_ref()
             .map_or(usize::MAX, |(ordinal, _)| *ordinal);
-        let width = if rest[0] < self.single_below {
+        let max_call_size = if rest[0] < self.isolate_below {
             1
         } else {
-            self.width
+            self.max_call_size
         };
-        &rest[..rest.partition_point(|ordinal| *ordinal < end).min(width)]
+        &rest[..rest
+            .partition_point(|ordinal| *ordinal < end)
+            .min(max_call_size)]
     }
 
+    /// Runs `ordinals` in one call. Returns how many received a verdict, which is zero if they must run again.
     fn call(&mut self, ordinals: &[usize]) -> Result<usize, StopReason> {
         let call = Call::of_clients(self.batch, ordinals);
         let called = self.executor.call(&call)?;
@@ -136,7 +139,7 @@ impl BatchExecution<'_> {
                 return Ok(1);
             }
             (Err(_), _) => {
-                self.single_below = ordinals[ordinals.len() - 1] + 1;
+                self.isolate_below = ordinals[ordinals.len() - 1] + 1;
                 return Ok(0);
             }
         };
@@ -158,7 +161,7 @@ impl BatchExecution<'_> {
         self.draft.take(&returned);
         self.effects.add_returned(ordinals, returned);
         ordinals.iter().for_each(|ordinal| self.note(*ordinal));
-        self.width = self.width.saturating_mul(2);
+        self.max_call_size = self.max_call_size.saturating_mul(2);
         Ok(ordinals.len())
     }
 
@@ -176,10 +179,10 @@ impl BatchExecution<'_> {
                 run.sequence.strict && next.is_some_and(|next| run.ordinals.contains(next))
             })
         };
-        let is_wrong = |(at, result): &(usize, &Returned)| {
+        let forces_undo = |(at, result): &(usize, &Returned)| {
             result.needs_undo || !matches!(result.ending, Ending::Ok(_)) && ends_its_run(*at)
         };
-        let ended = returned.iter().enumerate().find(is_wrong);
+        let ended = returned.iter().enumerate().find(forces_undo);
         let before = &returned[..ended.map_or(returned.len(), |(at, _)| at)];
         match self.draft.first_over_limit(before) {
             Some((at, bytes)) => {
@@ -192,7 +195,7 @@ impl BatchExecution<'_> {
     fn fail(&mut self, ordinal: usize, failure: Failure) {
         self.effects.add_failure(ordinal, failure);
         self.note(ordinal);
-        (self.failures, self.width) = (self.failures + 1, 1);
+        (self.failures, self.max_call_size) = (self.failures + 1, 1);
     }
 
     /// Updates the run's cutoff with a command's verdict.

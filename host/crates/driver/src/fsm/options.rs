@@ -2,9 +2,8 @@
 //!
 //! Constants marked "part of the semantics" affect outcomes, so they must be identical on all nodes.
 //!
-//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
-//! releases. An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take
-//! a memory image of it. A *worker* applies one group's committed entries to its state machine.
+//! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
+//! image of it. A *worker* applies one group's committed entries to its state machine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +25,8 @@ pub const SESSION_BYTES: usize = 16 << 20;
 /// separate budget of [`SESSION_BYTES`]. Part of the semantics.
 pub const MAX_SESSIONS: usize = 16_384;
 
-/// The total reply size at which a run is cut off and its client must resend the rest. This keeps a small run from
-/// producing an unbounded answer. Part of the semantics.
+/// The total reply size after which a session's remaining commands in an entry are rejected and must be resent. This
+/// keeps a small request from producing an unbounded response. Part of the semantics.
 pub(super) const RUN_REPLY_BYTES: usize = 4 << 20;
 
 /// The bytes charged per stored command, in addition to its outcome.

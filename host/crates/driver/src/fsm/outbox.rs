@@ -1,4 +1,5 @@
-//! Collects a worker's reports and matches waiters to entries. A waiter may arrive before or after its entry.
+//! Collects a worker's reports, and matches applied entries to the requests that wait for them (*waiters*). A waiter
+//! may be registered before or after its entry is applied.
 //!
 //! A *worker* applies one group's committed entries to its state machine.
 
@@ -69,7 +70,8 @@ impl Outbox {
         self.report(Report::Answer { waiter, answer });
     }
 
-    /// Takes back the answers which say that the entry at `at` was applied, and adds their waiters to `held`.
+    /// Removes the queued `Applied` answers for the entry at `at`, and adds their waiters to `held` to be answered
+    /// later.
     pub(super) fn withhold(&mut self, at: LogId, held: &mut Vec<WaiterId>) {
         self.reports.retain(|report| match report {
             Report::Answer {

@@ -17,11 +17,12 @@ use super::timers::FiringOrder;
 pub(super) struct OverdueTimers {
     /// The time of the entry.
     time: u64,
-    /// The minimum step for a timer to be ordered by due time, or `None` if the entry predates ordered timers.
+    /// How much later than the timer that set it a timer must be due, in order to be sorted by due time. `None` if the
+    /// entry predates this ordering.
     least_step: Option<u64>,
     queue: BTreeMap<FiringOrder, Bytes>,
     places: BTreeMap<Bytes, FiringOrder>,
-    set: u64,
+    timers_set: u64,
 }
 
 impl OverdueTimers {
@@ -31,12 +32,12 @@ impl OverdueTimers {
             least_step,
             queue: BTreeMap::new(),
             places: BTreeMap::new(),
-            set: 0,
+            timers_set: 0,
         }
     }
 
-    /// Pops the first overdue timer if it precedes `next`, the table's next timer. That one was set earlier and wins
-    /// ties.
+    /// Pops the first overdue timer if it precedes `next`, the next regular timer. `next` wins ties, since it was set
+    /// earlier.
     pub(super) fn pop_before(&mut self, next: Option<FiringOrder>) -> Option<(Bytes, FiringOrder)> {
         let is_first = |place: &FiringOrder| {
             next.is_none_or(|to| (place.ready, place.due) < (to.ready, to.due))
@@ -67,10 +68,10 @@ impl OverdueTimers {
                 changes.remove(command);
             }
             if let Effect::Set { due, .. } = *effect
-                && self.keeps_its_place(setter, command, due)
+                && self.is_ordered_by_due_time(setter, command, due)
             {
-                self.set += 1;
-                let place = FiringOrder::new(due.max(setter.1.ready), due, self.set);
+                self.timers_set += 1;
+                let place = FiringOrder::new(due.max(setter.1.ready), due, self.timers_set);
                 self.queue.insert(place, command.clone());
                 self.places.insert(command.clone(), place);
                 changes.insert(command.clone(), place.ready);
@@ -80,7 +81,9 @@ impl OverdueTimers {
         changes.into_iter().map(change).collect()
     }
 
-    fn keeps_its_place(
+    /// Returns true if a timer that `setter` has set is overdue, and is due far enough after `setter` to fire in this
+    /// entry.
+    fn is_ordered_by_due_time(
         &self,
         (setter, setter_place): (&[u8], FiringOrder),
         command: &[u8],

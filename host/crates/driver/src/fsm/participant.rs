@@ -37,7 +37,8 @@ impl Participant<'_> {
                 OperationAction::Abort => self.abort(),
             },
             (_, action) => {
-                // The directory has locked this fsm again, so it has given up any earlier operation.
+                // The entry belongs to a newer operation. An fsm takes part in only one at a time, so the directory
+                // must have abandoned any earlier operation.
                 self.abort();
                 match action {
                     OperationAction::Prepare(preparation) => {
@@ -108,15 +109,15 @@ impl Participant<'_> {
         Ok(conclusion)
     }
 
-    /// The spec under which an upload is loaded. `first` applies to an fsm that has no state yet.
+    /// The spec under which an upload is loaded. `initial_spec` applies to an fsm that has no state yet.
     fn spec_for_restore(
         &self,
         fresh: bool,
-        first: Option<&MachineSpec>,
+        initial_spec: Option<&MachineSpec>,
     ) -> Result<MachineSpec, Obstacle> {
         let migration = self.parts.guest.rows().and_then(MigrationStatus::of);
         let is_migrating = migration.is_some_and(|status| status.pending.is_some());
-        match (self.parts.replicated.phase(), first) {
+        match (self.parts.replicated.phase(), initial_spec) {
             _ if self.parts.is_skipped() => Err(Obstacle::Skipped),
             (Phase::Running(_), _) if fresh && !self.parts.replicated.is_fresh() => {
                 Err(Obstacle::NotFresh)
@@ -135,7 +136,8 @@ impl Participant<'_> {
             if messages > 0 && !give_up {
                 return Some(Obstacle::Backlog { link, messages });
             }
-            // Without a route, a queue of any generation is left over from an earlier link.
+            // Generation 0 means that the link has no route. Any queue is then left over from an earlier link, and may
+            // be closed.
             (*generation > 0 && queue.generation > *generation)
                 .then_some(Obstacle::LinkChanged { link })
         })
@@ -179,7 +181,7 @@ impl Participant<'_> {
         Ok(Verdict::DONE.into())
     }
 
-    /// Ends the freeze or the seal, if there is one.
+    /// Aborts the prepared operation, if any, so that the fsm accepts commands and sends messages again.
     fn abort(&mut self) {
         let Some(mark) = self
             .parts

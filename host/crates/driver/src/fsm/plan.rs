@@ -33,7 +33,7 @@ pub(super) struct Plan {
     keys: NewKeys,
 }
 
-/// Digest of the body and ordinal of the first command with a key.
+/// Maps each new idempotency key to the body digest and ordinal of the first command that uses it.
 pub(super) type NewKeys = BTreeMap<Key, (Digest, usize)>;
 
 /// How one command of a batch is handled.
@@ -75,7 +75,7 @@ impl AdmissionPolicy {
 }
 
 impl Plan {
-    pub(super) fn new(batch: &Batch, sessions: &Sessions, intake: &AdmissionPolicy) -> Self {
+    pub(super) fn new(batch: &Batch, sessions: &Sessions, policy: &AdmissionPolicy) -> Self {
         let mut plan = Self {
             actions: Vec::with_capacity(batch.len()),
             keys: NewKeys::new(),
@@ -85,16 +85,17 @@ impl Plan {
             let ordinal = plan.actions.len();
             match batch.run_of(ordinal) {
                 Some(run) if seen.insert(run.sequence.session) => {
-                    plan.add_run(batch, run, sessions, intake);
+                    plan.add_run(batch, run, sessions, policy);
                 }
-                // A session's second run would depend on calls that have not run yet, so leaders never propose one.
+                // Reject a second series of commands from the same session, since its validity depends on the results
+                // of the first. Leaders never propose such a batch.
                 Some(run) => plan.reject_rest_of_run(run),
                 None => {
                     let body = batch.body(ordinal);
                     let known = header
                         .key
                         .and_then(|key| plan.deduplicate(key, body, sessions));
-                    plan.actions.push(intake.action(known, body));
+                    plan.actions.push(policy.action(known, body));
                 }
             }
         }
@@ -105,7 +106,7 @@ impl Plan {
     pub(super) fn of_delivery(
         batch: &Batch,
         admission: Result<Admission, Rejection>,
-        intake: &AdmissionPolicy,
+        policy: &AdmissionPolicy,
     ) -> Self {
         let action = |ordinal: usize| {
             let known = match &admission {
@@ -121,8 +122,8 @@ impl Plan {
                         outcome: outcome.clone(),
                     }),
             };
-            match intake.action(known.map(Action::Respond), batch.body(ordinal)) {
-                // Each message has an outcome, which its sender is told.
+            match policy.action(known.map(Action::Respond), batch.body(ordinal)) {
+                // The sender needs an outcome for every message, so report an oversized one as a bad call.
                 Action::Respond(Verdict::TooLarge { bytes, limit }) => {
                     let reason = format!(
                         "it has {bytes} bytes, and the receiver's `command_bytes` is {limit}"
@@ -143,14 +144,14 @@ impl Plan {
         batch: &Batch,
         run: &RunHeader,
         sessions: &Sessions,
-        intake: &AdmissionPolicy,
+        policy: &AdmissionPolicy,
     ) {
         let mut cutoff = Cutoff::default();
         for (ordinal, known) in run.ordinals.clone().zip(sessions.known(run.sequence)) {
             if cutoff.excludes(ordinal) {
                 break;
             }
-            let action = intake.action(known.map(Action::Respond), batch.body(ordinal));
+            let action = policy.action(known.map(Action::Respond), batch.body(ordinal));
             if let Action::Respond(verdict) = &action {
                 cutoff.note(run, verdict);
             }
@@ -160,8 +161,8 @@ impl Plan {
     }
 
     fn reject_rest_of_run(&mut self, run: &RunHeader) {
-        let cut = Action::Respond(Verdict::OutOfOrder);
-        self.actions.resize(run.ordinals.end, cut);
+        let rejection = Action::Respond(Verdict::OutOfOrder);
+        self.actions.resize(run.ordinals.end, rejection);
     }
 
     /// Returns the action for a key that is in the table or earlier in this batch. Records the key if it is new.
@@ -234,7 +235,8 @@ impl Plan {
                 Action::Call => called.unwrap_or(Verdict::Suspended),
                 Action::Respond(verdict) => verdict,
                 Action::Duplicate(earlier) => match &verdicts.all[earlier] {
-                    // The key is not consumed, and a replayed `NotYet` would be treated as final.
+                    // A tentative command that must wait does not consume its key. Do not mark the duplicate as
+                    // replayed, or its `NotYet` would be treated as final.
                     not_yet @ Verdict::Applied(Outcome::NotYet(_))
                         if batch.is_tentative(earlier) && batch.is_tentative(ordinal) =>
                     {

@@ -39,7 +39,8 @@ pub(super) struct PluginStats {
 }
 
 impl PluginStats {
-    /// The counts of a plugin that is about to take over these timers.
+    /// Returns fresh statistics for a new plugin. Remembers the timers that are already dormant, so that their failures
+    /// are not blamed on it.
     pub(super) fn inheriting(host_state: Option<&HostState>) -> Self {
         let dormant = failed_timers(host_state).take(MAX_INHERITED_TIMERS + 1);
         let digests = BTreeSet::from_iter(dormant.map(|(command, _)| digest(command)));
@@ -50,7 +51,8 @@ impl PluginStats {
         }
     }
 
-    /// If the snapshot at `index` had no counts, assumes the worst that its state allows.
+    /// Fills in conservative values if the snapshot at `index` had no statistics: the state may have been replaced at
+    /// `index`, and any dormant timer may have failed under this plugin.
     pub(super) fn resume(&mut self, index: Index, host_state: Option<&HostState>) {
         if !self.is_complete {
             self.replaced = index;

@@ -13,8 +13,8 @@ pub(super) enum Change {
     Lift,
 }
 
-/// Returns the change to the current quarantine `current`. `report` is the replica's current report for the verdict's
-/// index.
+/// Returns how `ruling` changes the replica's `current` quarantine. `report` describes the replica's chain now, at the
+/// index that was judged.
 pub(super) fn change(
     current: Option<Quarantine>,
     ruling: ChainVerdict,

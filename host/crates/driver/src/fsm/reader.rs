@@ -32,7 +32,7 @@ pub struct Reader {
     published: Published,
     options: ReaderOptions,
     /// Whether the last query instance failed. If so, creating another without an image is rate-limited.
-    lost: bool,
+    last_instance_failed: bool,
     rebuild_budget: RebuildBudget,
     status: ReaderStatus,
 }
@@ -49,7 +49,7 @@ pub struct Clocks {
 /// A token bucket that limits rebuilds.
 #[derive(Debug, Clone)]
 struct RebuildBudget {
-    left: u32,
+    tokens: u32,
     since: Instant,
 }
 
@@ -118,9 +118,9 @@ impl Reader {
             group,
             context,
             published,
-            lost: false,
+            last_instance_failed: false,
             rebuild_budget: RebuildBudget {
-                left: options.rebuild_burst,
+                tokens: options.rebuild_burst,
                 since: Instant::default(),
             },
             options,
@@ -184,7 +184,7 @@ impl Reader {
                     let limits = &query_instance.base.spec.limits;
                     *limit = HitLimit::new(limits, &limit.name, limit.needed);
                 }
-                self.lost = true;
+                self.last_instance_failed = true;
                 self.status.failed_queries += 1;
                 // Cap the charge, so that a high fuel limit does not make every trap expensive.
                 let limit = query_instance.base.spec.limits.query_fuel;
@@ -195,11 +195,11 @@ impl Reader {
                 return Err(QueryError::Failed { class, detail });
             }
             Err(Fault::NoRoom(reason)) => {
-                self.lost = true;
+                self.last_instance_failed = true;
                 return Err(QueryError::Busy { reason });
             }
             Err(Fault::Host(reason) | Fault::Unsupported(reason)) => {
-                self.lost = true;
+                self.last_instance_failed = true;
                 return Err(QueryError::Unavailable { reason });
             }
         };
@@ -258,7 +258,7 @@ impl Reader {
     ) -> Result<QueryInstance, QueryError> {
         let started = match frozen {
             Some(frozen) => frozen.fork(&*self.context.machines, &base.spec, true),
-            None if self.lost && !self.rebuild_budget.take(now, &self.options) => {
+            None if self.last_instance_failed && !self.rebuild_budget.take(now, &self.options) => {
                 return Err(QueryError::Busy {
                     reason: "too many queries failed recently".into(),
                 });
@@ -268,7 +268,7 @@ impl Reader {
                 .map(|started| started.0),
         };
         let instance = started.map_err(|error| self.failed(error))?;
-        self.lost = false;
+        self.last_instance_failed = false;
         self.status.starts += 1;
         Ok(QueryInstance { base, instance })
     }
@@ -289,11 +289,11 @@ impl Reader {
                 | StopReason::Log(reason)
                 | StopReason::Unsupported(reason),
             ) => {
-                self.lost = true;
+                self.last_instance_failed = true;
                 QueryError::Unavailable { reason }
             }
             StepError::Guest(failure) => {
-                self.lost = true;
+                self.last_instance_failed = true;
                 self.status.differences += 1;
                 let reason = format!(
                     "the query instance's {} failed: {}",
@@ -307,18 +307,18 @@ impl Reader {
 
 impl RebuildBudget {
     fn take(&mut self, now: Instant, options: &ReaderOptions) -> bool {
-        while self.left < options.rebuild_burst
+        while self.tokens < options.rebuild_burst
             && now.since(self.since) >= options.rebuild_interval
             && !options.rebuild_interval.is_zero()
         {
-            self.left += 1;
+            self.tokens += 1;
             self.since = self.since + options.rebuild_interval;
         }
-        if self.left == options.rebuild_burst {
+        if self.tokens == options.rebuild_burst {
             self.since = now;
         }
-        let allowed = self.left > 0;
-        self.left = self.left.saturating_sub(1);
+        let allowed = self.tokens > 0;
+        self.tokens = self.tokens.saturating_sub(1);
         allowed
     }
 }

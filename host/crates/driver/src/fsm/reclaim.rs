@@ -18,15 +18,18 @@ use crate::task::Progress;
 /// may lack disk space, and a follower cannot start checkpoints.
 const MAX_DELAYS: u32 = 900;
 
-/// Files are too large above this multiple of the rows' size plus [`SPARE_FLUSHES`]. The store merges earlier.
+/// Table files need merging once they exceed this multiple of the rows' size plus [`SPARE_FLUSHES`] flushes. The
+/// store's own threshold is lower, so such a merge is already due.
 const WASTE_FACTOR: u64 = 2;
 const SPARE_FLUSHES: u64 = 2;
 
-/// A compaction rewrites all rows, so the tables must have lost this fraction of their size, and [`MIN_DELETED_BYTES`].
+/// A compaction rewrites all rows, so it starts only after `1 / DELETED_FRACTION` of the data, and at least
+/// [`MIN_DELETED_BYTES`], has been deleted.
 const DELETED_FRACTION: u64 = 8;
 const MIN_DELETED_BYTES: u64 = 1 << 20;
 
-/// The steps that are skipped after a compaction, so that a long series of deletions does not merge continuously.
+/// The number of `step` calls to wait after a compaction, so that a long series of deletions does not merge
+/// continuously.
 const PAUSE_STEPS: u32 = 12;
 
 #[derive(Debug, Default)]
@@ -67,7 +70,8 @@ impl SpaceReclaimer {
         match self.phase {
             Phase::Starting if applier.guest().rows().is_none() => self.phase = Phase::Watching,
             Phase::Starting => {
-                // Rows may have been deleted before a restart. Up to a quarter of a file is indexes and filters.
+                // Rows may have been deleted before a restart, so estimate the peak from the files. Subtract a quarter
+                // for their indexes and filters.
                 self.peak_bytes = self.peak_bytes.max(disk_bytes(applier) / 4 * 3);
                 self.phase = Phase::Watching;
             }
@@ -117,7 +121,10 @@ impl SpaceReclaimer {
         self.phase = Phase::Pausing { steps: PAUSE_STEPS };
     }
 
-    /// Returns true if the fsm is to stay awake. Checkpoints are asked for only after the merge, so two are enough.
+    /// Returns true if the fsm must stay awake to free disk space.
+    ///
+    /// Requests checkpoints only after the merge. Two checkpoints then replace both retained snapshots, which link the
+    /// old files.
     pub(super) fn delays_sleep(&mut self, applier: &Applier, outbox: &mut Outbox) -> bool {
         let store = applier.context().machines.store();
         let (Some(rows), Some(store)) = (applier.guest().rows(), store) else {

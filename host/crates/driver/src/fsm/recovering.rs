@@ -1,7 +1,7 @@
 //! Applies the entries that a [recovery](crate::recovery) has forced into the log.
 //!
-//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*. A *held* link is
-//! paused until an operator resumes it.
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica. It raises the log index, so
+//! that the indexes of lost entries, which clients may hold as fencing tokens, are not reused.
 
 use coracle_contract::Environment;
 use coracle_proto::{Configuration, Index, LogId};
@@ -20,16 +20,16 @@ pub(super) fn apply_recovery(
     parts: Checkpoint<'_>,
     entry: RecoveryEntry,
 ) -> Result<Option<SnapshotRef>, StopReason> {
-    let own = parts.position;
-    if parts.lookahead.skips(own.index) || parts.replicated.spec().is_none() {
+    let entry_position = parts.position;
+    if parts.lookahead.skips(entry_position.index) || parts.replicated.spec().is_none() {
         return Ok(None);
     }
     match entry {
         RecoveryEntry::RequireRestore(id) => {
-            require_restore(parts.replicated, id, own.index).map(|()| None)
+            require_restore(parts.replicated, id, entry_position.index).map(|()| None)
         }
-        RecoveryEntry::RaiseIndex(index) if index > own.index => {
-            let term = own.term.saturating_add(TERMS_AHEAD);
+        RecoveryEntry::RaiseIndex(index) if index > entry_position.index => {
+            let term = entry_position.term.saturating_add(TERMS_AHEAD);
             let environment = Environment {
                 index,
                 ..*parts.environment
@@ -39,7 +39,7 @@ pub(super) fn apply_recovery(
                 environment: &environment,
                 ..parts
             };
-            let snapshot = save_at_raised_index(&mut raised, own.index)?;
+            let snapshot = save_at_raised_index(&mut raised, entry_position.index)?;
             raised
                 .outbox
                 .progress(Progress::IndexRaised(snapshot.clone()));
@@ -49,7 +49,8 @@ pub(super) fn apply_recovery(
     }
 }
 
-/// Halts at entry `index` unless the state includes a restore.
+/// Fails, which halts the replica at entry `index`, unless the fsm has committed the restore `id` or seen a later
+/// operation.
 fn require_restore(
     replicated: &ReplicatedState,
     id: OperationId,
@@ -67,7 +68,8 @@ fn require_restore(
     )))
 }
 
-/// Saves the state at the checkpoint's position, which is far above the entry `index` that asks for it.
+/// Saves the state at the raised position in `checkpoint`. `index` is the recovery entry's own index, for error
+/// messages.
 fn save_at_raised_index(
     checkpoint: &mut Checkpoint<'_>,
     index: Index,
@@ -79,7 +81,8 @@ fn save_at_raised_index(
         index: position.index,
         ..next.configuration().clone()
     });
-    // A route may have seen a lost index, and would then end a hold from a lower index.
+    // Pause the links at the raised index. A link's route may record an index from the lost log, which would resume a
+    // link paused at any lower index.
     if let Some(host_state) = next.host_state_mut() {
         host_state.apply_link(position, checkpoint.environment.time, &LinkEntry::HoldAll);
     }

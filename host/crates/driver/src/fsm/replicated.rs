@@ -235,12 +235,12 @@ impl ReplicatedState {
         &self.sessions.stats
     }
 
-    /// Returns the previous counts.
+    /// Replaces the plugin statistics, and returns the previous ones.
     pub(super) fn replace_stats(&mut self, stats: PluginStats) -> PluginStats {
         std::mem::replace(&mut self.sessions.stats, stats)
     }
 
-    /// The last operation in the log.
+    /// Returns the fsm's progress in its last two-phase operation.
     pub(super) fn mark(&self) -> Option<&Mark> {
         self.sessions.mark.as_ref()
     }
@@ -379,21 +379,22 @@ impl ReplicatedState {
         self.sessions.keys = keys;
     }
 
-    /// Notes a command, an upgrade or a snapshot: a restore that wants a fresh fsm is refused from now on.
+    /// Records that the fsm has had a command, upgrade or snapshot. Restores that require an unused fsm are then
+    /// refused.
     pub(super) fn mark_used(&mut self) {
         self.is_fresh = false;
     }
 
     /// Decides which commands of a batch to run.
     pub(super) fn plan(&self, batch: &Batch) -> Plan {
-        let intake = match self.spec() {
+        let policy = match self.spec() {
             None => AdmissionPolicy::Closed(self.refusal()),
             Some(_) if self.failures >= MAX_FAILURES => AdmissionPolicy::Suspended,
             Some(spec) => AdmissionPolicy::Open(spec.limits.command_bytes),
         };
         match batch.delivery() {
-            Some(header) => Plan::of_delivery(batch, self.admit(header), &intake),
-            None => Plan::new(batch, &self.sessions, &intake),
+            Some(header) => Plan::of_delivery(batch, self.admit(header), &policy),
+            None => Plan::new(batch, &self.sessions, &policy),
         }
     }
 
@@ -484,7 +485,8 @@ impl ReplicatedState {
         self.sessions.evict_over_limit();
         let mut forgotten = 0;
         for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
-            // A final attempt may duplicate a tentative one in the same batch.
+            // Also store a replayed `NotYet`: it is a command's final attempt, which duplicates a tentative attempt in
+            // this batch. The tentative attempt did not store the key.
             let (Verdict::Applied(outcome)
             | Verdict::Replayed {
                 outcome: outcome @ Outcome::NotYet(_),
@@ -515,11 +517,11 @@ impl ReplicatedState {
 
     /// Returns the chain link of a host entry that saved no snapshot.
     pub(super) fn link_of(&self, body: &Body) -> ChainLink {
-        let is_old = matches!(
+        let exists_in_first_epoch = matches!(
             body,
             Body::Checkpoint | Body::Activate(_) | Body::Restore { .. }
         );
-        match is_old && self.spec().is_some_and(|spec| is_first_epoch(spec.epoch)) {
+        match exists_in_first_epoch && self.spec().is_some_and(|spec| is_first_epoch(spec.epoch)) {
             true => ChainLink::FirstEpoch,
             false => ChainLink::Plain,
         }

@@ -89,7 +89,8 @@ impl Rerun {
             }
             (_, from) => from,
         };
-        let candidate = logical.map(|snapshot| copy_for(plugin, &*second, group, &snapshot));
+        let candidate =
+            logical.map(|snapshot| copy_with_plugin(plugin, &*second, group, &snapshot));
         let mut other = begin(&second, candidate.transpose()?)?;
         if matches!(role, CandidatePlugin::Predecessor(_)) {
             other.applier().undo_upgrade();
@@ -125,18 +126,19 @@ impl Rerun {
         Ok(self.other.applier().guest_mut().freeze_if_due()?)
     }
 
-    fn apply(&mut self, given: &ReplayEntry<'_>) -> Result<(), SoloError> {
+    fn apply(&mut self, replayed: &ReplayEntry<'_>) -> Result<(), SoloError> {
         let (CandidatePlugin::Predecessor(plugin) | CandidatePlugin::Successor(plugin)) = self.role;
         let candidate = |spec: &MachineSpec| MachineSpec {
             plugin,
             ..spec.clone()
         };
-        let (body, runs) = (
-            &given.payload.body,
+        let (body, running_plugin) = (
+            &replayed.payload.body,
             self.running_spec().map(|spec| spec.plugin),
         );
         let hold = Body::Link(LinkEntry::HoldAll);
         let is_frozen = self.actual.applier().replicated().is_frozen();
+        // Choose the entry body for each replica. `None` replaces the entry with a no-op.
         let (actual, other) = match body {
             _ if is_frozen && !freeze::admits(body) => (None, None),
             Body::Operation(entry) if body.restored_upload().is_some() => {
@@ -145,23 +147,25 @@ impl Rerun {
                     id: entry.id,
                     action,
                 });
-                given.apply_to(&mut self.actual, Some(&freeze))?;
-                return given.apply_to(&mut self.other, Some(&freeze));
+                replayed.apply_to(&mut self.actual, Some(&freeze))?;
+                return replayed.apply_to(&mut self.other, Some(&freeze));
             }
-            Body::Commands(batch) => return self.apply_batch(given, batch),
+            Body::Commands(batch) => return self.apply_batch(replayed, batch),
             Body::Timers { .. } | Body::OrderedTimers { .. } | Body::Link(_) => {
-                return self.fire_timers(given);
+                return self.fire_timers(replayed);
             }
             Body::Create(spec) => (Some(body), Some(Body::Create(candidate(spec)))),
-            Body::Activate(spec) if Some(spec.plugin) == runs => {
+            Body::Activate(spec) if Some(spec.plugin) == running_plugin => {
                 (Some(body), Some(Body::Activate(candidate(spec))))
             }
             Body::Rollback(rollback) if matches!(rollback.state, StateAfter::Present { .. }) => {
-                given.apply_to(&mut self.actual, Some(body))?;
+                replayed.apply_to(&mut self.actual, Some(body))?;
                 // If the rollback succeeded, restart the other plugin too, so that both observe a start.
-                let spec = self.running_spec().filter(|spec| Some(spec.plugin) != runs);
+                let spec = self
+                    .running_spec()
+                    .filter(|spec| Some(spec.plugin) != running_plugin);
                 let restart = spec.map(|spec| Body::Activate(candidate(spec)));
-                return given.apply_to(&mut self.other, restart.as_ref());
+                return replayed.apply_to(&mut self.other, restart.as_ref());
             }
             Body::Activate(_)
             | Body::Rollback(_)
@@ -181,21 +185,21 @@ impl Rerun {
             | Body::RewindWithHooks
             | Body::Start => (Some(body), Some(body.clone())),
         };
-        given.apply_to(&mut self.actual, actual)?;
-        given.apply_to(&mut self.other, other.as_ref())
+        replayed.apply_to(&mut self.actual, actual)?;
+        replayed.apply_to(&mut self.other, other.as_ref())
     }
 
     fn running_spec(&mut self) -> Option<&MachineSpec> {
         self.actual.applier().replicated().spec()
     }
 
-    fn apply_batch(&mut self, given: &ReplayEntry<'_>, batch: &Batch) -> Result<(), SoloError> {
+    fn apply_batch(&mut self, replayed: &ReplayEntry<'_>, batch: &Batch) -> Result<(), SoloError> {
         *self.actual.applier().lockstep() = Lockstep::default();
-        given.apply_to(&mut self.actual, Some(&given.payload.body))?;
+        replayed.apply_to(&mut self.actual, Some(&replayed.payload.body))?;
         let first = self.actual.applier();
         let mut verdicts = std::mem::take(&mut first.lockstep().verdicts);
         for verdict in verdicts.iter_mut().filter(|_| batch.delivery().is_some()) {
-            // The sender was told that the message had no effect, and may have issued a refund.
+            // Do not replay a refused message. Its sender was told that it had no effect, and may have acted on that.
             if matches!(verdict, Verdict::Applied(Outcome::Refused(_))) {
                 *verdict = Verdict::SKIPPED;
             }
@@ -212,8 +216,8 @@ impl Rerun {
         };
         self.other.applier().lockstep().guide = Some(guide);
         let unkeyed = Body::Commands(batch.clone().unkeyed());
-        given.apply_to(&mut self.other, Some(&unkeyed))?;
-        let (index, candidate) = (given.entry.index, self.other.applier().lockstep());
+        replayed.apply_to(&mut self.other, Some(&unkeyed))?;
+        let (index, candidate) = (replayed.entry.index, self.other.applier().lockstep());
         let guide = candidate
             .guide
             .take()
@@ -230,9 +234,9 @@ impl Rerun {
         Ok(())
     }
 
-    fn fire_timers(&mut self, given: &ReplayEntry<'_>) -> Result<(), SoloError> {
-        let body = Some(&given.payload.body);
-        given.apply_to(&mut self.actual, body)?;
+    fn fire_timers(&mut self, replayed: &ReplayEntry<'_>) -> Result<(), SoloError> {
+        let body = Some(&replayed.payload.body);
+        replayed.apply_to(&mut self.actual, body)?;
         let changes = self.actual.take_changes();
         let replicated = self.actual.applier().replicated();
         let (host_state, time) = (replicated.host_state().into_iter(), replicated.time());
@@ -242,10 +246,10 @@ impl Rerun {
             due.map(|timer| timer.0),
         );
         self.other.applier().lockstep().fired = Some(before);
-        given.apply_to(&mut self.other, body)?;
+        replayed.apply_to(&mut self.other, body)?;
         let candidate = self.other.take_changes();
         self.found
-            .add_changes(given.entry.index, [&changes, &candidate]);
+            .add_changes(replayed.entry.index, [&changes, &candidate]);
         Ok(())
     }
 
@@ -255,7 +259,7 @@ impl Rerun {
     }
 
     /// Compares the current timers and states of the two replicas.
-    pub fn ends(&mut self, allowance: MemoryApproval<'_>) -> FinalDifferences {
+    pub fn ends(&mut self, approve_memory: MemoryApproval<'_>) -> FinalDifferences {
         let (actual, other) = (&*self.actual.applier(), &*self.other.applier());
         let schemas = [actual, other].map(|applier| applier.guest().schema());
         FinalDifferences {
@@ -263,13 +267,13 @@ impl Rerun {
                 (actual.replicated().host_state(), schemas[0].as_deref()),
                 (other.replicated().host_state(), schemas[1].as_deref()),
             ]),
-            state: self.states(allowance),
+            state: self.compare_final_states(approve_memory),
         }
     }
 
-    fn states(
+    fn compare_final_states(
         &mut self,
-        allowance: MemoryApproval<'_>,
+        approve_memory: MemoryApproval<'_>,
     ) -> Result<DifferenceSummary<String, String>, String> {
         let group = self.group;
         let save = |solo: &mut Solo| -> Result<_, SoloError> {
@@ -288,7 +292,8 @@ impl Rerun {
         let machines = Arc::clone(&self.actual.applier().context().machines);
         let files: [&mut dyn SnapshotReader; 2] = [actual.as_mut(), candidate.as_mut()];
         let is_successor = matches!(self.role, CandidatePlugin::Successor(_));
-        let compared = RoundTrip::new(&*machines, None, allowance).contrast(files, is_successor);
+        let compared =
+            RoundTrip::new(&*machines, None, approve_memory).contrast(files, is_successor);
         compared.map_err(|error| error.to_string())
     }
 
@@ -309,7 +314,7 @@ impl Rerun {
     }
 }
 
-/// An entry of the log.
+/// A log entry to replay, with its decoded payload.
 #[derive(Debug)]
 struct ReplayEntry<'a> {
     entry: &'a Entry,
@@ -348,7 +353,7 @@ fn is_image(
 }
 
 /// Copies a portable snapshot, and names `plugin` in the copy's header.
-fn copy_for(
+fn copy_with_plugin(
     plugin: Digest,
     store: &dyn SnapshotStore,
     group: GroupId,

@@ -9,21 +9,21 @@ use coracle_contract::catalog::{CATALOG, Catalog};
 use coracle_contract::migration::MigrationStatus;
 use coracle_contract::rows::{Rows, RowsSummary, StoreError, TreeFile};
 
-/// An access to the files takes about as long as this much fuel. A guest pays less, for most of its accesses are
-/// cached.
+/// The fuel that takes about as long as one access to the table files. Guests are charged less, because most of their
+/// accesses hit the cache.
 const ACCESS_FUEL: u64 = 500_000;
 
 /// Monitors one fsm's rows across instances and sleep.
 #[derive(Debug, Default)]
 pub(super) struct RowMonitor {
     summary: Option<Arc<RowsSummary>>,
-    /// The catalog, with the sum of the rows from which it was read.
+    /// The catalog, with the checksum of the catalog table at the time it was read.
     catalog: Option<(u64, Arc<Catalog>)>,
     migration: Option<Arc<MigrationStatus>>,
     sum: u64,
     accesses: u64,
     fuel: u64,
-    /// A snapshot was found damaged, and the rows may share the file.
+    /// Whether the table files need verification, because they may be shared with a snapshot that was found corrupt.
     is_suspect: bool,
 }
 
@@ -36,8 +36,10 @@ impl RowMonitor {
         }
         self.refresh_catalog(rows);
         self.migration = rows.and_then(MigrationStatus::of).map(Arc::new);
-        let more = accesses.saturating_sub(std::mem::replace(&mut self.accesses, accesses));
-        self.fuel = self.fuel.saturating_add(more.saturating_mul(ACCESS_FUEL));
+        let new_accesses = accesses.saturating_sub(std::mem::replace(&mut self.accesses, accesses));
+        self.fuel = self
+            .fuel
+            .saturating_add(new_accesses.saturating_mul(ACCESS_FUEL));
     }
 
     /// Reloads the catalog if it has changed. A failed read is retried next time; the guest's reads report corruption.

@@ -48,7 +48,8 @@ pub fn read_rows(
     })
 }
 
-/// Reads rows like [`read_rows`], but at most `limit` bytes of them. The outer error is that of the file.
+/// Reads rows like [`read_rows`], but at most `limit` bytes. The outer error means that the snapshot file could not be
+/// read, and the inner error that the rows could not be loaded.
 pub(super) fn read_within(
     store: Option<Arc<dyn Store>>,
     reader: &mut dyn SnapshotReader,

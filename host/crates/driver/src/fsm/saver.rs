@@ -35,8 +35,8 @@ pub struct Saver(Arc<Queue>);
 /// The pending and finished saves, shared between the worker and the saving thread.
 #[derive(Debug, Default)]
 struct Queue {
-    /// Held while a file is written: they are written one by one, in their order.
-    turn: Mutex<()>,
+    /// Held while a file is written, so that files are written one at a time and in order.
+    write_lock: Mutex<()>,
     waiting: Mutex<VecDeque<SaveJob>>,
     /// Whether the oldest save has failed. The worker decides when to retry it.
     has_failed: AtomicBool,
@@ -87,7 +87,7 @@ impl Saver {
     ///
     /// `pause` is called between small units of work and may sleep. It is skipped for urgent saves.
     pub fn run(&self, mut pause: impl FnMut()) {
-        let _turn = locked(&self.0.turn);
+        let _write_guard = locked(&self.0.write_lock);
         self.write_oldest(&mut || {
             let flags = [&self.0.is_urgent, &self.0.is_cancelled];
             if !flags.iter().any(|flag| flag.load(Ordering::Relaxed))
@@ -105,12 +105,12 @@ impl Saver {
     /// Marks the save in progress as urgent, waits for it, and takes the write lock.
     fn lock_writer(&self) -> MutexGuard<'_, ()> {
         self.set_urgent(true);
-        locked(&self.0.turn)
+        locked(&self.0.write_lock)
     }
 
     /// Blocks until there is a result to [take](Self::take_done), unless the queue is empty.
     pub(super) fn finish_one(&self) {
-        let _turn = self.lock_writer();
+        let _write_guard = self.lock_writer();
         if locked(&self.0.done).is_empty() {
             self.write_oldest(&mut || {});
         }
@@ -153,7 +153,7 @@ impl Saver {
 
     /// Cancels the queued saves. If `wait` is true, first waits for the save in progress.
     pub(super) fn cancel(&self, wait: bool) {
-        let _turn = wait.then(|| self.lock_writer());
+        let _write_guard = wait.then(|| self.lock_writer());
         let mut waiting = locked(&self.0.waiting);
         self.0.has_failed.store(false, Ordering::Relaxed);
         self.0.is_cancelled.store(true, Ordering::Relaxed);
@@ -210,7 +210,7 @@ impl SaveJob {
             true => changes.pages,
             false => self.frozen.image.changed_since(below.generation),
         };
-        let all = tree.pages().len() as u64;
+        let image_pages = tree.pages().len() as u64;
         let SnapshotRef { last, digest, .. } = &below.snapshot;
         let file = self
             .context
@@ -219,11 +219,11 @@ impl SaveJob {
             .ok()?;
         let linked: u64 = file.files().iter().map(|file| file.bytes).sum();
         // Each layer also holds the sessions and recent rows, which may be much larger than its pages.
-        let is_worth = all >= self.context.options.layered_pages
+        let prefers_layer = image_pages >= self.context.options.layered_pages
             && (below.layers as usize) < MAX_LAYERS
-            && below.pages + 2 * changed.len() as u64 <= 2 * all
-            && file.file_len().saturating_sub(linked) <= 2 * all * PAGE_BYTES as u64;
-        is_worth.then_some(changed)
+            && below.pages + 2 * changed.len() as u64 <= 2 * image_pages
+            && file.file_len().saturating_sub(linked) <= 2 * image_pages * PAGE_BYTES as u64;
+        prefers_layer.then_some(changed)
     }
 
     fn write_full(

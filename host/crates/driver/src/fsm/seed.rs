@@ -1,6 +1,4 @@
 //! Writes the initial snapshots of a cluster that is created from a backup, and verifies backed-up states.
-//!
-//! A *held* link is paused until an operator resumes it.
 
 use coracle_contract::{Environment, Limits, MachineSpec, Machines};
 use coracle_proto::{Configuration, GroupId, LogId};
@@ -48,17 +46,17 @@ impl Seed {
         Ok(header.reference(file.finish()?))
     }
 
-    /// Writes the first snapshot of an fsm. State, keys and timers are those of `saved`; sessions and events end, and
-    /// links are held.
+    /// Writes the first snapshot of an fsm, with the state, idempotency keys and timers of `saved`. Sessions and events
+    /// are dropped, and links are paused until an operator resumes them.
     pub fn of_fsm(
         &self,
         saved: &mut dyn SnapshotReader,
         label: Label,
         files: &dyn SnapshotStore,
     ) -> Result<SnapshotRef, SoloError> {
-        let (old, (remembered, mut host_state)) = beginning(saved)?;
+        let (old, (saved_sessions, mut host_state)) = read_header_and_sessions(saved)?;
         let mut sessions = Sessions::default();
-        sessions.keys = remembered.keys;
+        sessions.keys = saved_sessions.keys;
         let mut header = self.header(old.spec);
         (header.image, header.rows) = (old.image, old.rows);
         header.sessions.commands = sessions.keys.len() as u64;
@@ -116,7 +114,7 @@ pub fn restore_and_compare(
     machines: &dyn Machines,
     saved: &mut dyn SnapshotReader,
 ) -> Result<Option<Unverified>, SoloError> {
-    let (header, _) = beginning(saved)?;
+    let (header, _) = read_header_and_sessions(saved)?;
     let Some(summary) = &header.image else {
         return match RoundTrip::new(machines, None, &mut |_| Ok(())).of_file(saved) {
             Ok(()) => Ok(None),
@@ -142,11 +140,12 @@ pub fn restore_and_compare(
     Ok(None)
 }
 
-fn beginning(
+fn read_header_and_sessions(
     saved: &mut dyn SnapshotReader,
 ) -> Result<(SnapshotHeader, SessionSection), SoloError> {
     let header = SnapshotHeader::decode(saved.header());
     let header = header.map_err(|error| SoloError::Host(error.to_string()))?;
-    let remembered = read_sessions(saved)?.map_err(|error| SoloError::Host(error.to_string()))?;
-    Ok((header, remembered))
+    let saved_sessions =
+        read_sessions(saved)?.map_err(|error| SoloError::Host(error.to_string()))?;
+    Ok((header, saved_sessions))
 }

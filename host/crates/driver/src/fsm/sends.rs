@@ -14,7 +14,8 @@ use crate::links::MESSAGE_OVERHEAD;
 
 /// A callback may fill a queue to this multiple of its capacity. Part of the semantics.
 ///
-/// Otherwise, a full queue would block the same answers that count against it.
+/// Unhandled answers count against a queue's capacity. Without the reserve, a callback that sends a message could wait
+/// for space that only its own completion would free.
 const ANSWER_RESERVE: u64 = 2;
 
 /// Bytes by link.
@@ -40,8 +41,9 @@ impl<'a> SendTracker<'a> {
 
     /// Truncates a call's results at the first command that finds a queue full. That command waits and is undone.
     ///
-    /// An error fails the whole call. Releases without messages fail every send in the same way, so they agree with
-    /// this release until the fsm has a link, and need no import to detect such a plugin.
+    /// An error fails the whole call. Releases without messages fail every send in the same way, so replicas on
+    /// different releases agree as long as the fsm has no link. A plugin therefore needs no special import to keep
+    /// those releases from loading it.
     pub(super) fn check(
         &mut self,
         returned: &mut Vec<Returned>,
@@ -73,6 +75,7 @@ impl<'a> SendTracker<'a> {
         }
     }
 
+    /// Validates the messages in `effects`, and returns their total size per link.
     fn sent_by(
         &self,
         effects: &[Effect],

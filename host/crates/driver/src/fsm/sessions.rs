@@ -25,9 +25,10 @@ use crate::operations::Mark;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Sessions {
     pub(super) keys: IdempotencyKeys,
-    /// Deduplicates the entries of operations. Like sessions, it belongs to the log and is never taken from an upload.
+    /// The fsm's progress in its last two-phase operation, which deduplicates that operation's entries. Like the
+    /// sessions, it is not replaced by a restore.
     pub(super) mark: Option<Mark>,
-    /// The running plugin's statistics, which also belong to the log.
+    /// The running plugin's statistics, which a restore also keeps.
     pub(super) stats: PluginStats,
     by_id: BTreeMap<Key, Session>,
     /// All sessions by their last use.
@@ -36,7 +37,7 @@ pub(super) struct Sessions {
     with_outcomes: BTreeSet<(Index, Key)>,
     kept_bytes: usize,
     /// The index at which the most recently evicted session was last used.
-    ended: Index,
+    last_evicted_use: Index,
 }
 
 /// The state of one client session.
@@ -71,12 +72,13 @@ impl Session {
         self.kept_from.saturating_add(self.kept.len() as u64)
     }
 
+    /// Returns the verdict for a retry of command `number`, or `None` if the command should be executed.
     fn known(&self, number: u64) -> Option<Verdict> {
         let at = number.checked_sub(self.kept_from);
         if let Some(kept) = at.and_then(|at| self.kept.get(usize::try_from(at).ok()?)) {
             return Some(kept.clone());
         }
-        // The command that stopped the session must never be reported like a forgotten success.
+        // A strict client treats `Forgotten` as success, so exclude the unsuccessful command that stopped the session.
         let succeeded = self.next().saturating_sub(u64::from(self.stopped));
         let below = self.kept_from.min(succeeded);
         match number < below {
@@ -106,7 +108,7 @@ impl Sessions {
     pub(super) fn known(&self, sequence: Sequence) -> impl Iterator<Item = Option<Verdict>> {
         let session = self.by_id.get(&sequence.session);
         let refusal = match session {
-            None if sequence.since < self.ended => Some(Verdict::SessionEnded),
+            None if sequence.since < self.last_evicted_use => Some(Verdict::SessionEnded),
             Some(session) if session.stopped => None,
             _ => (sequence.first > session.map_or(0, Session::next)).then_some(Verdict::OutOfOrder),
         };
@@ -144,7 +146,7 @@ impl Sessions {
             && let Some(mut session) = self.take(&id)
         {
             self.kept_bytes -= session.forget(u64::MAX);
-            self.ended = used;
+            self.last_evicted_use = used;
         }
         while self.kept_bytes > SESSION_BYTES
             && let Some(&(_, id)) = self.with_outcomes.first()
@@ -178,14 +180,15 @@ impl Sessions {
             })
             .chain(kept)
         });
-        let ended = (self.ended > 0).then_some(Record::Ended(self.ended));
-        ended.into_iter().chain(sessions)
+        let last_evicted_use =
+            (self.last_evicted_use > 0).then_some(Record::Ended(self.last_evicted_use));
+        last_evicted_use.into_iter().chain(sessions)
     }
 
     /// Restores a snapshot record. The limits are enforced, because the snapshot may be an untrusted upload.
     pub(super) fn restore(&mut self, record: Record) {
         match record {
-            Record::Ended(index) => self.ended = index,
+            Record::Ended(index) => self.last_evicted_use = index,
             Record::Session { id, .. } if self.by_id.contains_key(&id) => {}
             Record::Session {
                 id,

@@ -63,8 +63,8 @@ impl QueryInstance {
     /// Returns true if the instance can be fed the entries up to the target. An imaged one first undoes its queries.
     pub(super) fn can_catch_up_to(&mut self, target: &Target) -> bool {
         let instance = &mut self.instance;
-        // The worker flushes rows before each image. A query instance that replayed past one would flush those writes
-        // again.
+        // The worker flushes rows to disk before each image. Replaying entries from before the newest image would flush
+        // the same writes again, so start from that image instead.
         if instance.rows().is_some() && instance.at() < target.frozen_at {
             return false;
         }
@@ -92,7 +92,8 @@ impl Published {
         self.shared().compacted_at = Some(applied);
     }
 
-    /// Returns the applied index at the end of the last compaction, once. Snapshots up to there retain deleted rows.
+    /// Takes the applied index at which the last compaction ended. Snapshots up to that index still contain deleted
+    /// rows.
     pub fn take_compaction(&self) -> Option<Index> {
         self.shared().compacted_at.take()
     }
@@ -284,13 +285,13 @@ impl Published {
         self.target_with(false)
     }
 
-    fn target_with(&self, takes_free: bool) -> Target {
-        let has_nothing = |shared: &mut Shared| {
-            shared.is_freezing && (!takes_free || shared.query_instances.is_empty())
+    fn target_with(&self, reuses_idle: bool) -> Target {
+        let must_wait = |shared: &mut Shared| {
+            shared.is_freezing && (!reuses_idle || shared.query_instances.is_empty())
         };
-        let waited = self.0.1.wait_while(self.shared(), has_nothing);
+        let waited = self.0.1.wait_while(self.shared(), must_wait);
         let mut shared = waited.unwrap_or_else(PoisonError::into_inner);
-        let query_instance = shared.query_instances.pop_if(|_| takes_free);
+        let query_instance = shared.query_instances.pop_if(|_| reuses_idle);
         let frozen = shared
             .frozen
             .as_ref()
@@ -330,7 +331,7 @@ impl Published {
         }
     }
 
-    /// A free query instance that has applied this index.
+    /// Takes the most recently used idle query instance, if it has applied `index`.
     pub(super) fn query_instance_at(&self, index: Index) -> Option<QueryInstance> {
         self.shared()
             .query_instances

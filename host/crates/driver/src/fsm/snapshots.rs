@@ -131,12 +131,12 @@ impl Snapshots {
     }
 
     /// Returns true if a checkpoint is urgent, or if the backlog exceeds `1 / parts` of a threshold.
-    pub(super) fn is_due(&self, parts: u64) -> bool {
+    pub(super) fn is_due(&self, divisor: u64) -> bool {
         let (backlog, options) = (&self.backlog, &self.context.options);
         backlog.is_urgent
-            || backlog.entries > options.checkpoint_entries / parts
-            || backlog.bytes > options.checkpoint_bytes / parts
-            || backlog.fuel > options.checkpoint_fuel / parts
+            || backlog.entries > options.checkpoint_entries / divisor
+            || backlog.bytes > options.checkpoint_bytes / divisor
+            || backlog.fuel > options.checkpoint_fuel / divisor
     }
 
     /// Takes the unpublished chain heads that include an image's digest.
@@ -159,7 +159,7 @@ impl Snapshots {
 
     /// Reverts to `snapshot`, or to none, and deletes the pending files of the abandoned history.
     pub(super) fn return_to(&mut self, snapshot: Option<SnapshotRef>, outbox: &mut Outbox) {
-        // Set this first, because a cancelled save may have produced the same file.
+        // Set `newest` first, so that the file is not deleted if a cancelled save has produced the same file.
         self.newest = snapshot;
         self.cancel_saves(UnknownReason::Covered, true, outbox);
     }
@@ -227,15 +227,15 @@ impl Snapshots {
         outbox.report(Report::SaveDue);
     }
 
-    /// Saves queued images synchronously until at most `left` remain.
+    /// Saves queued images synchronously until at most `max_pending` remain.
     pub(super) fn save_until(
         &mut self,
-        left: usize,
+        max_pending: usize,
         guest: &mut Guest,
         outbox: &mut Outbox,
     ) -> Result<(), StopReason> {
         self.take_saved(guest, outbox)?;
-        while self.unsaved.len() > left {
+        while self.unsaved.len() > max_pending {
             self.saver.finish_one();
             self.take_saved(guest, outbox)?;
         }

@@ -65,7 +65,7 @@ pub enum SoloError {
 struct SuppliedLog(Mutex<Vec<Entry>>);
 
 impl Solo {
-    /// Begins with a snapshot that the store has, or with nothing.
+    /// Creates a replica from `snapshot`, which must be in `snapshots`, or an empty replica if it is `None`.
     ///
     /// # Errors
     /// [`SoloError::Guest`] if the state machine cannot restore it.
@@ -88,7 +88,7 @@ impl Solo {
         };
         let mut solo = Self {
             group,
-            applier: above(0, group, context),
+            applier: applier_after(0, group, context),
             outbox: Outbox::default(),
             log,
             last,
@@ -119,15 +119,15 @@ impl Solo {
 
     /// Appends committed entries, which must follow the previous entries or the snapshot, if there are any.
     pub fn commit(&mut self, entries: impl IntoIterator<Item = Entry>) {
-        let mut given = self.log.entries();
-        let is_blank = given.is_empty() && self.last == LogId::default();
-        given.extend(entries);
-        if let Some(first) = given.first().filter(|_| is_blank) {
+        let mut supplied = self.log.entries();
+        let is_blank = supplied.is_empty() && self.last == LogId::default();
+        supplied.extend(entries);
+        if let Some(first) = supplied.first().filter(|_| is_blank) {
             let context = self.applier.context().clone();
-            self.applier = above(first.index.saturating_sub(1), self.group, context);
+            self.applier = applier_after(first.index.saturating_sub(1), self.group, context);
         }
-        let through = given.last().map_or(0, |last| last.index);
-        drop(given);
+        let through = supplied.last().map_or(0, |last| last.index);
+        drop(supplied);
         self.applier.commit_through(through);
     }
 
@@ -157,9 +157,11 @@ impl Solo {
         for report in self.outbox.take() {
             match report {
                 Report::Answer { waiter, answer } => {
-                    answers.extend(for_each_command(answer, proposals[waiter.0 as usize]));
+                    answers.extend(expand_answer(answer, proposals[waiter.0 as usize]));
                 }
-                Report::Progress(Progress::Checkpointed(newest)) => self.forget_before(newest)?,
+                Report::Progress(Progress::Checkpointed(newest)) => {
+                    self.delete_older_snapshots(newest)?
+                }
                 _ => {}
             }
         }
@@ -208,7 +210,7 @@ impl Solo {
         &mut self.applier
     }
 
-    /// Applies one more entry, and forgets those that no rebuild needs.
+    /// Appends and applies `entry`, then drops the entries that are no longer needed to rebuild the instance.
     pub(super) fn pass(&mut self, entry: Entry, is_skipped: bool) -> Result<(), SoloError> {
         let index = entry.index;
         self.commit([entry]);
@@ -219,20 +221,20 @@ impl Solo {
         }
         self.step()?;
         self.applier.guest_mut().forget_call_records();
-        let (mut given, after) = (self.log.entries(), self.applier.guest().rebuilds_after());
-        let unneeded = given.partition_point(|entry| entry.index <= after);
-        given.drain(..unneeded);
+        let (mut supplied, after) = (self.log.entries(), self.applier.guest().rebuilds_after());
+        let unneeded = supplied.partition_point(|entry| entry.index <= after);
+        supplied.drain(..unneeded);
         Ok(())
     }
 
-    fn forget_before(&self, newest: SnapshotRef) -> Result<(), StopReason> {
+    fn delete_older_snapshots(&self, newest: SnapshotRef) -> Result<(), StopReason> {
         let snapshots = &self.applier.context().snapshots;
         Ok(snapshots.retain(self.group, &[newest], 0)?)
     }
 }
 
-/// The applier of a log that begins above `base`.
-fn above(base: Index, group: GroupId, context: WorkerContext) -> Applier {
+/// Creates an applier for a log whose first entry follows the index `base`.
+fn applier_after(base: Index, group: GroupId, context: WorkerContext) -> Applier {
     let floor = Floor::first(base, Configuration::default());
     Applier::new(group, context, &floor, Saver::new())
 }
@@ -247,14 +249,15 @@ fn proposals(entry: &Entry) -> Result<Vec<usize>, StopReason> {
         Body::Timers { .. } | Body::OrderedTimers { .. } => return Ok(Vec::new()),
         _ => return Ok(vec![1]),
     };
-    let begun = |ordinal| match batch.run_of(ordinal) {
+    let proposal_size_at = |ordinal| match batch.run_of(ordinal) {
         Some(run) => (run.ordinals.start == ordinal).then(|| run.ordinals.len()),
         None => Some(1),
     };
-    Ok((0..batch.len()).filter_map(begun).collect())
+    Ok((0..batch.len()).filter_map(proposal_size_at).collect())
 }
 
-fn for_each_command(answer: Answer, commands: usize) -> Vec<Answer> {
+/// Expands the answer to a proposal into one answer per command.
+fn expand_answer(answer: Answer, commands: usize) -> Vec<Answer> {
     let mut answers = match answer {
         Answer::Run { answers, .. } => answers,
         answer => vec![answer; commands],

@@ -22,7 +22,8 @@ use crate::operations::Mark;
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
 
-/// Precedes the mark of an operation. Older programs read a record without effect, so they can still take backups.
+/// The prefix of an encoded mark. Older releases decode it as a no-op record, so they can still read the file for
+/// backups.
 const MARK_PREFIX: (Record, u8, u8) = (Record::Ended(0), 0, 0);
 
 /// Why the session section of a snapshot cannot be read.
@@ -195,8 +196,8 @@ pub(super) fn write_sessions(
         .chain(records)
         .chain(host_state)
         .peekable();
-    let border = records.peek().map(|_| Ok(Vec::new()));
-    for record in keys.chain(border).chain(records) {
+    let separator = records.peek().map(|_| Ok(Vec::new()));
+    for record in keys.chain(separator).chain(records) {
         let record = record.expect("invariant: serializing to memory cannot fail");
         buffer.extend((record.len() as u32).to_le_bytes());
         buffer.extend(record);
@@ -250,21 +251,21 @@ pub(super) fn read_header(
 pub(super) fn read_sessions(
     reader: &mut dyn SnapshotReader,
 ) -> Result<Result<SessionSection, SessionsError>, StopReason> {
-    let (mut sessions, mut behind_keys) = (Sessions::default(), false);
+    let (mut sessions, mut is_past_keys) = (Sessions::default(), false);
     let mut host_state: Option<HostState> = None;
     let read = read_records(reader, &mut |record| {
         if let Some(host_state) = &mut host_state {
             host_state.restore(postcard::from_bytes(record)?);
-        } else if behind_keys && record.is_empty() {
+        } else if is_past_keys && record.is_empty() {
             host_state = Some(HostState::default());
-        } else if behind_keys && let Some(mark) = decode_mark(record) {
+        } else if is_past_keys && let Some(mark) = decode_mark(record) {
             sessions.mark = Some(mark);
-        } else if behind_keys && let Some(stats) = PluginStats::decode(record) {
+        } else if is_past_keys && let Some(stats) = PluginStats::decode(record) {
             sessions.stats = stats;
-        } else if behind_keys {
+        } else if is_past_keys {
             sessions.restore(postcard::from_bytes(record)?);
         } else if record.is_empty() {
-            behind_keys = true;
+            is_past_keys = true;
         } else {
             sessions.keys.insert(postcard::from_bytes(record)?);
         }
@@ -296,11 +297,12 @@ pub fn read_mark(reader: &mut dyn SnapshotReader) -> Result<Option<Mark>, String
 /// # Errors
 /// Fails if the file cannot be read.
 pub fn read_label(reader: &mut dyn SnapshotReader) -> Result<Option<Label>, SnapshotError> {
-    let (mut label, mut is_next, mut is_past) = (None, false, false);
+    // The label, if any, directly follows the first empty record.
+    let (mut label, mut is_label_next, mut is_past_label) = (None, false, false);
     // Malformed sessions are reported when the file is restored.
     let _malformed = read_records(reader, &mut |record| {
-        if std::mem::replace(&mut is_next, record.is_empty() && !is_past) {
-            (label, is_next, is_past) = (Label::decode(record), false, true);
+        if std::mem::replace(&mut is_label_next, record.is_empty() && !is_past_label) {
+            (label, is_label_next, is_past_label) = (Label::decode(record), false, true);
         }
         Ok(())
     })?;

@@ -189,7 +189,7 @@ impl Timers {
         self.insert(command, FiringOrder { ready, due, number }, false);
     }
 
-    /// Gives a timer that is pending an earlier place.
+    /// Moves a pending timer earlier in the firing order, to the time `ready`.
     pub(super) fn bring_forward(&mut self, command: &[u8], ready: u64) {
         if let Some(&place) = self.by_command.get(command) {
             self.insert(command, FiringOrder { ready, ..place }, false);
@@ -281,15 +281,21 @@ impl Timers {
         !matching.is_empty()
     }
 
-    /// Records a firing. The timer becomes dormant if its call failed, was invalid or was skipped, or if `stays` is
+    /// Records a firing. The timer becomes dormant if its call failed, was invalid or was skipped, or if `keep_dormant` is
     /// true. Otherwise it is removed, even after a refusal.
-    pub(super) fn fired(&mut self, command: &[u8], due: u64, outcome: &Outcome, stays: bool) {
+    pub(super) fn fired(
+        &mut self,
+        command: &[u8],
+        due: u64,
+        outcome: &Outcome,
+        keep_dormant: bool,
+    ) {
         let has_no_result = matches!(
             outcome,
             Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped
         );
         match self.by_command.get(command) {
-            Some(&place) if has_no_result || stays => self.insert(command, place, true),
+            Some(&place) if has_no_result || keep_dormant => self.insert(command, place, true),
             _ => self.cancel(command),
         }
         let outcome = match outcome {
@@ -321,8 +327,8 @@ impl Timers {
         self.blocked.iter()
     }
 
-    /// Makes the timers that wait for this link due again. Other dormant ones would only fail once more, or stop the
-    /// host.
+    /// Makes the timers that wait for `link` due again. Other dormant timers are left alone, because they would only
+    /// fail again or halt the replica.
     pub(super) fn unblock(&mut self, link: &str) {
         let matching: Vec<_> = self
             .blocked
@@ -400,7 +406,7 @@ impl<'a> TimerDraft<'a> {
         }
     }
 
-    /// Notes the effects of these commands.
+    /// Applies the timer effects of `commands` to the draft.
     pub(super) fn take(&mut self, commands: &[Returned]) {
         for effect in commands.iter().flat_map(|result| &result.effects) {
             match effect {

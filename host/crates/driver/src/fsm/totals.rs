@@ -116,14 +116,14 @@ impl Totals {
         self.slept_bytes = memory_bytes.unwrap_or(self.slept_bytes);
     }
 
-    /// Commands and timers that the guest was called for.
+    /// Returns the number of commands and timers that the guest has executed.
     pub fn calls(&self) -> u64 {
         self.ok + self.refused + self.failed
     }
 
     /// Clears the recent commands if a change of plugin or limits has taken effect.
-    pub(super) fn record_spec_change(&mut self, has_come: bool) {
-        if has_come {
+    pub(super) fn record_spec_change(&mut self, took_effect: bool) {
+        if took_effect {
             self.last_commands = LastCommands::default();
         }
     }

@@ -64,7 +64,7 @@ impl Upload {
         let read = read_sessions(self.reader.as_mut());
         let read = read.map_err(|_| missing(self.digest, "the file is damaged"))?;
         match read.map_err(unreadable)? {
-            // A replica without the feature `methods` cannot read them, and fails in the same way.
+            // Releases without methods cannot read the host state, so fail as they do to keep replicas identical.
             (_, Some(_)) if !has_methods => Err(unreadable(
                 "the file was saved by a machine with methods, but the fsm has none: upgrade the fsm first",
             )),

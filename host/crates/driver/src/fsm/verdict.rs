@@ -152,7 +152,7 @@ pub(super) type Explanations = BTreeMap<usize, Explanation>;
 /// The calls that were kept for one entry, which a rebuild repeats. The default is one call with the whole frame.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct CallRecord {
-    /// Ordinals that were cut or failed, ascending.
+    /// The ordinals of the commands that did not run, failed or were undone, in ascending order.
     pub(super) left_out: Vec<usize>,
     /// Whether each remaining command ran in its own call.
     pub(super) one_by_one: bool,
@@ -210,7 +210,7 @@ impl Call {
         }
     }
 
-    /// Returns true if the call brings the answer to a message.
+    /// Returns true if this is a timer call that delivers the answer to a sent message.
     pub(super) fn is_answer(&self) -> bool {
         let timer = self.origin.due.and(self.frame.get(SINGLE_FRAME_HEAD..));
         timer.and_then(answered_link).is_some()

@@ -40,7 +40,8 @@ pub struct Worker {
     /// The entries that are about to be skipped, by requester.
     holds: BTreeMap<WaiterId, Index>,
     quarantine: Option<Quarantine>,
-    /// Whether the worker was blocked after its last run. The group's consensus acts on this.
+    /// Whether the last run ended blocked. If so, the worker must report when it resumes, so that the group accepts
+    /// commands again.
     was_blocked: bool,
     /// The last reported due time of the next timer, and the number of timer entries at that report.
     timer: (Option<u64>, u64),
@@ -59,7 +60,7 @@ enum Wait {
 }
 
 impl Worker {
-    /// The worker of a group whose log begins at this floor. Nothing is restored before `run`.
+    /// Creates the worker of a group whose log starts at `floor`. No state is restored until the first `run`.
     pub fn new(group: GroupId, context: WorkerContext, floor: &Floor) -> Self {
         let mut worker = Self {
             applier: Applier::new(group, context, floor, Saver::new()),
@@ -171,11 +172,11 @@ impl Worker {
 
     /// Applies at most `budget` entries. Returns the reports, and whether more work is ready.
     pub fn run(&mut self, budget: usize) -> (Vec<Report>, bool) {
-        let place = |applier: &Applier| (applier.applied(), applier.snapshots().unsaved());
-        let before = place(&self.applier);
+        let progress_of = |applier: &Applier| (applier.applied(), applier.snapshots().unsaved());
+        let before = progress_of(&self.applier);
         let advanced = self.advance(budget.max(1));
-        let is_free = self.quarantine.is_none();
-        let is_blocked = advanced.is_err() || self.waiting.is_some() || !is_free;
+        let is_unquarantined = self.quarantine.is_none();
+        let is_blocked = advanced.is_err() || self.waiting.is_some() || !is_unquarantined;
         // Report progress on resuming, even if the worker only rebuilt its instance and applied nothing.
         let has_resumed = self.was_blocked && !is_blocked;
         let timer = self.applier.next_timer();
@@ -188,7 +189,7 @@ impl Worker {
         if let Some(index) = self.applier.take_ignored_callers() {
             self.outbox.progress(Progress::IgnoresCallers(index));
         }
-        if is_free && (place(&self.applier) != before || has_resumed) {
+        if is_unquarantined && (progress_of(&self.applier) != before || has_resumed) {
             self.report_progress();
         }
         self.was_blocked = is_blocked;
@@ -244,7 +245,8 @@ impl Worker {
         (self.state() == WorkerState::Running).then(|| listed.unwrap_or_default())
     }
 
-    /// Says why a change to `spec` would be refused for a duration in a pending timer or callback.
+    /// Returns the reason to refuse an upgrade to `spec`, if the new plugin would read a duration in a pending timer or
+    /// callback in a different unit.
     pub fn misread_duration(&self, spec: &MachineSpec, schema: Option<&Schema>) -> Option<String> {
         let running = self.applier.guest().schema();
         self.applier
@@ -297,7 +299,7 @@ impl Worker {
             Err(StopReason::Gone(_)) if applier.skip_to_retirement(outbox)? => {}
             applied => applied?,
         }
-        // Stop throttling the saver halfway to the next checkpoint, or the worker might block at the one after it.
+        // Stop throttling the saver halfway to the next checkpoint. Otherwise saves could pile up and block the worker.
         let snapshots = applier.snapshots();
         snapshots.saver().set_urgent(snapshots.is_due(2));
         let (guest, more) = (applier.guest(), applier.applied() < last);

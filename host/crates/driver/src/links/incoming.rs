@@ -4,7 +4,7 @@
 //!
 //! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
 //! increases each time it is set up again, so that stale traffic can be ignored. A message is *settled* once the sender
-//! has logged its result, the *receipt*. A *held* link is paused until an operator resumes it.
+//! has logged its result, the *receipt*.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub struct Incoming {
     pub acknowledged: u64,
     /// The running digest before the message `acknowledged`.
     before: u64,
-    /// What the receiver has answered to the `Accept` of this generation.
+    /// Whether this generation began without lost or duplicated messages. A repeated `Accept` gets the same answer.
     was_exact: bool,
     /// The first message of this generation whose entry was skipped. A lost replica may have answered `ok` to it.
     skipped: Option<u64>,
@@ -49,7 +49,7 @@ pub(crate) struct Admission {
     pub(crate) room: usize,
 }
 
-/// The error for a delivery from another generation or history, or on a held link.
+/// The error for a delivery from another generation or history, or on a paused link.
 #[derive(Debug)]
 pub(crate) struct Rejection;
 
@@ -64,9 +64,10 @@ impl Incoming {
         self.bytes
     }
 
-    /// Returns true if this end forms a consistent cut with a sender that has this [window](super::Outgoing::window).
+    /// Returns true if the link can resume from the sender's [window](super::Outgoing::window) without losing or
+    /// duplicating a message.
     ///
-    /// That is `acknowledged <= settled <= applied <= sent`, for the same messages at both ends.
+    /// This requires `acknowledged <= settled <= applied <= sent`, with the same messages at both ends.
     pub fn continues(&self, window: &Span) -> bool {
         self.skipped.is_none_or(|skipped| window.first <= skipped)
             && self

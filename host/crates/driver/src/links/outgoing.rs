@@ -92,7 +92,7 @@ pub(crate) enum Settlement {
     },
 }
 
-/// The state of a queue, from which messages leave only while it is open. Commands can send in every state.
+/// The state of a queue. Commands can add messages in every state, but messages are delivered only while it is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkState {
     /// The receiver has yet to accept this generation.
@@ -287,7 +287,7 @@ impl Outgoing {
         }
     }
 
-    /// Applies a change from an entry of this term.
+    /// Applies a policy change from a log entry of `term`.
     pub(super) fn change_policy(&mut self, term: Term, change: &PolicyChange) {
         match change {
             PolicyChange::RetryNotFound { millis } => self.policy.retry_not_found_ms = *millis,
@@ -333,8 +333,9 @@ impl Outgoing {
 
     /// Returns true if the receiver may be told to discard a conflicting history for this route's generation.
     ///
-    /// [`LinkState::Opening`] stays forced across generations, because logs must replay unchanged. An operator's choice
-    /// applies to one generation only. A queue that has never released a message needs no choice.
+    /// This requires the operator's consent in `route`, unless the queue has never delivered a message. The flag in
+    /// [`LinkState::Opening`] is not enough: it carries over to later generations so that old logs replay unchanged,
+    /// whereas the consent covers only one.
     pub(super) fn may_force(&self, route: &Route) -> bool {
         route.resumption != Resumption::Exact || self.held_from == 0
     }
@@ -347,7 +348,8 @@ impl Outgoing {
         self.mark_in_doubt_if_forced();
         let is_held = matches!(self.state, LinkState::Held { .. });
         let is_hook = route.receiver.is_hook();
-        // An fsm cannot accept a queue with gaps, and a hook cannot be asked what it has received.
+        // Pause the link if it cannot resume safely. A backlog cannot move between a hook and an fsm, because hooks
+        // leave gaps that an fsm cannot accept. A paused hook cannot be asked what it has already received.
         if (is_hook != self.is_hook && self.backlog() > 0) || (is_hook && is_held && !is_forced) {
             return self.hold(index, HoldReason::Rejected);
         }
@@ -362,6 +364,7 @@ impl Outgoing {
         }
     }
 
+    /// Opens the queue. Unless `is_exact`, the messages queued before the pause are marked as in doubt.
     pub(super) fn resume(&mut self, is_exact: bool) {
         self.state = LinkState::Open;
         if !is_exact {

@@ -74,7 +74,7 @@ impl OutboxRelay {
         view: &LinkView,
         routes: &Routes,
     ) -> Vec<Action> {
-        // A leader change ends a pause anyway.
+        // Ignore a pause while draining for a leader change, which would end the pause anyway.
         self.deadline =
             (now < self.paused_until && self.drain.is_none()).then_some(self.paused_until);
         let links = &view.links;
@@ -82,8 +82,8 @@ impl OutboxRelay {
         if self.deadline.is_some() || (!links.is_empty() && links.term() != self.term) {
             return Vec::new();
         }
-        let mut round = PollContext::new(now, time, self.term, &mut self.action_count);
-        (round.drain, round.answer_overflow) = (self.drain, view.answer_overflow());
+        let mut context = PollContext::new(now, time, self.term, &mut self.action_count);
+        (context.drain, context.answer_overflow) = (self.drain, view.answer_overflow());
         self.link_relays
             .retain(|link, _| routes.outgoing.contains_key(link) || links.outgoing(link).is_some());
         for link in routes
@@ -96,7 +96,7 @@ impl OutboxRelay {
             }
         }
         for (link, link_relay) in &mut self.link_relays {
-            link_relay.poll(&mut round, link, view, routes);
+            link_relay.poll(&mut context, link, view, routes);
         }
         self.is_drained = self.drain.is_some()
             && !self
@@ -108,16 +108,17 @@ impl OutboxRelay {
                 .incoming
                 .get(&sender.fsm)
                 .is_some_and(|names| names.contains(&sender.link));
-            // A recovery may have lost the route of a held end, whose outcomes an exact resumption needs.
+            // Keep a held link even without a route. A recovery may have lost the route, and resuming without
+            // duplicates needs the stored outcomes.
             !is_wanted && !end.is_held && (1..=routes.generation).contains(&end.generation)
         });
         if let Some((sender, end)) = unwanted {
             let (sender, generation) = (sender.clone(), end.generation);
             self.endings
-                .propose_step(&mut round, "", LinkEntry::End { sender, generation });
+                .propose_step(&mut context, "", LinkEntry::End { sender, generation });
         }
-        self.deadline = round.deadline;
-        round.actions
+        self.deadline = context.deadline;
+        context.actions
     }
 
     /// When to poll again if nothing happens.

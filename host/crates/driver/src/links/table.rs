@@ -441,12 +441,14 @@ impl Links {
         self.hold_all(position.index, live);
     }
 
-    /// The largest size that a restore takes from a file for one queue, so that no file grants itself memory.
+    /// Returns the maximum capacity of a queue that is restored from a file, so that an uploaded file cannot claim
+    /// arbitrary memory.
     pub(crate) fn max_restored_queue_bytes(&self) -> u64 {
         DEFAULT_QUEUE_BYTES / self.outgoing.size().max(1) as u64
     }
 
-    /// These restored queues keep their messages, but take no new messages until they are linked again.
+    /// Sets the capacity of the restored queues in `links` to zero. They keep their messages, but accept no new ones
+    /// until they are linked again.
     pub(crate) fn withhold_space(&mut self, links: &BTreeSet<String>) {
         for link in links {
             if let Some(queue) = self.outgoing.get_mut(link) {
@@ -455,9 +457,10 @@ impl Links {
         }
     }
 
-    /// Holds all links from the entry `index` on.
+    /// Pauses all links from the entry `index` on.
     ///
-    /// `live` has the generations whose late entries must not end the hold. Those of a file may be of another cluster.
+    /// The generations are taken from `live`, the state before any restore, so that delayed entries of those
+    /// generations cannot resume a link. A restored file's generations may come from another cluster.
     fn hold_all(&mut self, index: Index, live: &Self) {
         self.fences = live.fences.clone();
         for (link, live_queue) in live.all_outgoing() {

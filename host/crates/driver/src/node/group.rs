@@ -296,7 +296,8 @@ impl Group {
         }
         self.replica.indexes.set_applied(index);
         self.proposals.on_applied(&self.replica, turn, index);
-        // After a restart, group 0's hint marks the index from which the directory can be trusted.
+        // Record every applied index of group 0. After a restart, the node does not act on the directory until it has
+        // reached that index again.
         let every = match self.replica.group {
             GroupId::SYSTEM => 1,
             _ => turn.config.applied_hint_entries,
@@ -427,7 +428,8 @@ impl Group {
             }),
             Effect::SendSnapshot { to } => {
                 if self.snapshots.newest().is_none() {
-                    // The peer does not know that this log begins above 1, and only a snapshot can bring it there.
+                    // A log can start above index 1 without having a snapshot. Only a snapshot can bring the peer to
+                    // that index, so request one.
                     self.proposals.checkpoint.report(false);
                 }
                 self.snapshots.send(&self.replica, turn, to);
@@ -548,7 +550,8 @@ impl Group {
                     let to = read.to;
                     self.step(turn, Input::LogRead { to, entries });
                 }
-                // A compaction overtook the request: the core looks again once it knows the floor.
+                // The entries were compacted after the request. Reply with none; the core retries once it learns the
+                // new floor.
                 Err(LogError::Compacted { .. }) => {
                     let (to, entries) = (read.to, Vec::new());
                     self.step(turn, Input::LogRead { to, entries });

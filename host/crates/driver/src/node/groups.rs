@@ -279,14 +279,15 @@ impl Groups<'_> {
                 Some(inherited_state) => {
                     self.replace(turn, envelope.group, envelope.to.born, inherited_state)
                 }
-                // The reconciler answers with the base, and the sender repeats its message.
+                // The log's base index is unknown. Report the message, so that the reconciler supplies the base from
+                // the cluster metadata before the sender retries.
                 None => turn.report_unhosted(&envelope),
             }
             return;
         }
         // A full replica accepts a snapshot only once the file has arrived: see `SnapshotArrived`.
-        let bare = matches!(envelope.message, Message::Snapshot { .. });
-        if !bare || hosted.replica.takes_bare_snapshots() {
+        let is_snapshot_without_file = matches!(envelope.message, Message::Snapshot { .. });
+        if !is_snapshot_without_file || hosted.replica.takes_bare_snapshots() {
             self.step(turn, envelope.group, Input::Received(envelope));
         }
     }
@@ -298,8 +299,8 @@ impl Groups<'_> {
         }
     }
 
-    fn set_priority(&mut self, turn: &mut Turn<'_>, given: u8) {
-        turn.shared.fitness.configured_priority = given;
+    fn set_priority(&mut self, turn: &mut Turn<'_>, configured: u8) {
+        turn.shared.fitness.configured_priority = configured;
         let priority = turn.shared.fitness.priority();
         turn.config.raft.priority = priority;
         for id in self.ids() {
@@ -402,13 +403,13 @@ impl Groups<'_> {
 
     /// Removes a replica permanently, unless the replica or its configuration has changed since the decision.
     fn remove(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index, configuration: Index) {
-        let as_decided = |hosted: &Group| {
+        let is_unchanged = |hosted: &Group| {
             hosted.replica.id.born == born && hosted.replica.configuration_index() == configuration
         };
         if !self
             .all
             .get(&group)
-            .is_some_and(|hosted| as_decided(hosted))
+            .is_some_and(|hosted| is_unchanged(hosted))
         {
             return;
         }

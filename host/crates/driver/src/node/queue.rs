@@ -73,47 +73,47 @@ impl CommandQueue {
 
     /// Removes the proposals for the next entry: as many as fit, and at least one. An entry has at most one proposal
     /// per session, and at most one that creates a group.
-    pub(super) fn take(&mut self, config: &NodeConfig, of: GroupId) -> CommandBatch {
-        let mut group = CommandBatch::default();
+    pub(super) fn take(&mut self, config: &NodeConfig, group_id: GroupId) -> CommandBatch {
+        let mut batch = CommandBatch::default();
         let (mut sessions, mut has_created) = (BTreeSet::new(), false);
-        let creates =
-            |body: &Bytes| of == GroupId::SYSTEM && DirectoryCommand::creates_a_group(body);
+        let creates_group =
+            |body: &Bytes| group_id == GroupId::SYSTEM && DirectoryCommand::creates_a_group(body);
         while let Some((proposal, waiter)) = self.waiting.pop_front() {
-            let commands = group.commands + proposal.bodies().len();
-            let bytes = group.bytes + proposal.bytes();
-            let is_second = proposal
+            let commands = batch.commands + proposal.bodies().len();
+            let bytes = batch.bytes + proposal.bytes();
+            let conflicts_with_batch = proposal
                 .session()
                 .is_some_and(|session| !sessions.insert(session))
-                || proposal.bodies().iter().any(creates)
+                || proposal.bodies().iter().any(creates_group)
                     && std::mem::replace(&mut has_created, true);
             let full = commands > config.max_group_commands || bytes > config.max_group_bytes;
-            if is_second || (full && group.commands > 0) {
+            if conflicts_with_batch || (full && batch.commands > 0) {
                 self.waiting.push_front((proposal, waiter));
                 break;
             }
-            (group.commands, group.bytes) = (commands, bytes);
-            group.proposals.push(proposal);
-            group.waiters.push(waiter);
+            (batch.commands, batch.bytes) = (commands, bytes);
+            batch.proposals.push(proposal);
+            batch.waiters.push(waiter);
         }
-        self.commands -= group.commands;
-        self.bytes -= group.bytes;
+        self.commands -= batch.commands;
+        self.bytes -= batch.bytes;
         debug_assert!(
             !self.is_empty() || (self.commands, self.bytes) == (0, 0),
             "the totals of an empty queue must be zero"
         );
-        group
+        batch
     }
 
     /// Puts commands back that could not be proposed yet.
-    pub(super) fn put_back(&mut self, group: CommandBatch) {
+    pub(super) fn put_back(&mut self, batch: CommandBatch) {
         debug_assert_eq!(
-            group.proposals.len(),
-            group.waiters.len(),
+            batch.proposals.len(),
+            batch.waiters.len(),
             "each proposal has one waiter"
         );
-        self.commands += group.commands;
-        self.bytes += group.bytes;
-        for pair in group.proposals.into_iter().zip(group.waiters).rev() {
+        self.commands += batch.commands;
+        self.bytes += batch.bytes;
+        for pair in batch.proposals.into_iter().zip(batch.waiters).rev() {
             self.waiting.push_front(pair);
         }
     }
@@ -162,12 +162,12 @@ mod tests {
             key: None,
             caller: None,
         });
-        for (group, commands) in [(GroupId::SYSTEM, 3), (KV, 4)] {
+        for (batch, commands) in [(GroupId::SYSTEM, 3), (KV, 4)] {
             let mut queue = CommandQueue::default();
             for proposal in [command(1), create.clone(), command(1), create.clone()] {
                 queue.push(&config, proposal, WaiterId(0)).unwrap();
             }
-            assert_eq!(queue.take(&config, group).commands, commands);
+            assert_eq!(queue.take(&config, batch).commands, commands);
         }
     }
 
@@ -178,9 +178,9 @@ mod tests {
         for waiter in 0..3 {
             queue.push(&config, command(1), WaiterId(waiter)).unwrap();
         }
-        let group = queue.take(&config, KV);
+        let batch = queue.take(&config, KV);
         queue.push(&config, command(1), WaiterId(3)).unwrap();
-        queue.put_back(group);
+        queue.put_back(batch);
         assert_eq!(queue.take(&config, KV).waiters, [0, 1, 2, 3].map(WaiterId));
         assert_eq!(queue.bytes, 0);
     }
@@ -216,7 +216,7 @@ mod tests {
         })
     }
 
-    fn sizes(group: &CommandBatch) -> Vec<usize> {
-        group.proposals.iter().map(Proposal::bytes).collect()
+    fn sizes(batch: &CommandBatch) -> Vec<usize> {
+        batch.proposals.iter().map(Proposal::bytes).collect()
     }
 }

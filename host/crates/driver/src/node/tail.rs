@@ -1,4 +1,4 @@
-//! How much of the log below a snapshot is worth keeping.
+//! Decides how much of the log to retain below a snapshot, so that slightly lagging followers need no snapshot.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,8 @@ use coracle_proto::Index;
 
 use crate::NodeConfig;
 
-/// The amount of rows that can be copied quickly. The default retained tail is a tenth of this size.
+/// The retained log grows by its configured size for each multiple of this many bytes of rows. With the default
+/// settings, it is a tenth of the rows' size.
 const ROW_BYTES_PER_TAIL: u64 = 160 << 20;
 
 /// Bytes between two samples.
@@ -15,7 +16,7 @@ const SAMPLE_BYTES: u64 = 64 << 10;
 /// Sampled sizes of the entries appended since startup. Older entries count as empty, so only their number is limited.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
-    /// (index, bytes of all entries up to it), ascending.
+    /// Pairs of an index and the total size of the entries up to that index, in ascending order.
     samples: VecDeque<(Index, u64)>,
     bytes: u64,
     last: Index,

@@ -12,7 +12,7 @@ use crate::directory::Fsm;
 /// How long a shortage must last before replicas move. A merge or a snapshot may take space only for a moment.
 const SHORTAGE_GRACE: Duration = Duration::from_secs(10);
 
-/// How long the reports of its nodes may take to reflect a finished move.
+/// How long a finished move may take to show in the reports of its source and destination nodes.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
 
 /// Bytes of disk and of memory.
@@ -23,13 +23,13 @@ pub struct Space {
 }
 
 impl Space {
-    /// What a replica is assumed to need unless a node reports more.
+    /// The space that a replica is assumed to need unless a node reports more.
     pub const SMALL_REPLICA: Self = Self {
         disk: 2 << 20,
         memory: 2 << 20,
     };
 
-    /// Whether `other` needs no more of either resource.
+    /// Returns true if `self` has at least as much disk and memory as `other`.
     pub fn covers(self, other: Self) -> bool {
         self.disk >= other.disk && self.memory >= other.memory
     }
@@ -57,14 +57,15 @@ impl Capacity {
     }
 }
 
-/// What a move must leave free, in percent of the reserve. The margins keep a replica from moving back and forth.
+/// The space that must remain free on a move's destination, in percent of that node's reserve. Requiring more than the
+/// reserve keeps the node from filling up at once and moving the replica away again.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Margin {
     Narrow = 125,
     Wide = 200,
 }
 
-/// The last reports, corrected for the moves that they do not reflect yet.
+/// The capacities that the nodes last reported, and the recent moves that those reports may not reflect yet.
 #[derive(Debug, Default)]
 pub(super) struct Capacities {
     observed_at: Instant,
@@ -80,9 +81,9 @@ pub(super) struct Capacities {
 
 impl Capacities {
     pub(super) fn observe(&mut self, now: Instant, reports: &BTreeMap<NodeId, NodeReport>) {
-        let before = std::mem::take(self);
+        let previous = std::mem::take(self);
         (self.observed_at, self.arrivals, self.departures) =
-            (now, before.arrivals, before.departures);
+            (now, previous.arrivals, previous.departures);
         self.arrivals
             .retain(|_, seen| now.since(*seen) < REPORT_DELAY);
         self.departures
@@ -92,7 +93,7 @@ impl Capacities {
                 self.nodes.insert(node, capacity);
                 if capacity.is_full() {
                     self.full_since
-                        .insert(node, *before.full_since.get(&node).unwrap_or(&now));
+                        .insert(node, *previous.full_since.get(&node).unwrap_or(&now));
                 }
             }
             for &(group, need) in &report.needs {
@@ -100,7 +101,7 @@ impl Capacities {
                     .insert(group, self.need(group).combine(need, u64::max));
             }
             for &group in &report.starved {
-                let since = before.starved_since.get(&(node, group)).unwrap_or(&now);
+                let since = previous.starved_since.get(&(node, group)).unwrap_or(&now);
                 self.starved_since.insert((node, group), *since);
             }
         }
@@ -117,7 +118,7 @@ impl Capacities {
         self.nodes.contains_key(&node)
     }
 
-    /// What the largest replica of a group needs.
+    /// Returns the space that the largest replica of `group` needs.
     pub(super) fn need(&self, group: GroupId) -> Space {
         self.needs
             .get(&group)
@@ -145,25 +146,30 @@ impl Capacities {
         self.full_since.contains_key(&node) || self.starved_since.contains_key(&(node, group))
     }
 
-    /// Whether any replica on a node [is short](Self::is_short).
+    /// Returns true if `node` is out of disk, or any of its replicas waits for disk or memory.
     pub(super) fn has_shortage(&self, node: NodeId) -> bool {
         self.full_since.contains_key(&node) || groups_on(&self.starved_since, node).next().is_some()
     }
 
-    /// Whether a replica has been short for a while, and the replicas that are leaving its node will not end that.
+    /// Returns true if a replica has lacked space for `SHORTAGE_GRACE`, and the replicas that are already leaving its
+    /// node are not expected to free enough.
     pub(super) fn needs_eviction(&self, node: NodeId, group: GroupId) -> bool {
-        let lasts = |since: &Instant| self.observed_at.since(*since) >= SHORTAGE_GRACE;
+        let exceeds_grace = |since: &Instant| self.observed_at.since(*since) >= SHORTAGE_GRACE;
         let freed = self.total(&self.departures, node);
         let stays_full = |capacity: &Capacity| {
             capacity.free.disk.saturating_add(freed.disk) < capacity.reserve.disk
         };
-        let is_full = self.full_since.get(&node).is_some_and(lasts)
+        let is_full = self.full_since.get(&node).is_some_and(exceeds_grace)
             && self.nodes.get(&node).is_some_and(stays_full);
         is_full
             || (freed == Space::default()
-                && self.starved_since.get(&(node, group)).is_some_and(lasts))
+                && self
+                    .starved_since
+                    .get(&(node, group))
+                    .is_some_and(exceeds_grace))
     }
 
+    /// Returns the total space needed by those of `replicas` that are on `node`.
     fn total(&self, replicas: &BTreeMap<(NodeId, GroupId), Instant>, node: NodeId) -> Space {
         groups_on(replicas, node).fold(Space::default(), |sum, group| {
             sum.combine(self.need(group), u64::saturating_add)

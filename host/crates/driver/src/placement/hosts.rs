@@ -94,9 +94,9 @@ impl Observations {
                 seen.zone.clone_from(&report.zone);
                 seen.commit_zones = report.commit_zones;
                 let waited = now.since(seen.unusable_since.unwrap_or(now));
-                let waits = report.is_unfit && !report.stuck.is_empty();
+                let lacks_space = report.is_unfit && !report.stuck.is_empty();
                 seen.shortages
-                    .note(now, waits && waited >= NEW_REPLICA_TIMEOUT);
+                    .note(now, lacks_space && waited >= NEW_REPLICA_TIMEOUT);
             } else {
                 // Forget the shortages of a node that is down, because it may restart with more memory.
                 seen.shortages = Shortages::default();
@@ -154,14 +154,15 @@ impl Observations {
             .placement
             .replace_after_seconds
             .map(Duration::from_secs);
-        let lasts =
+        let has_lasted =
             |since: Option<Instant>, time| since.is_some_and(|start| self.at.since(start) >= time);
         let host = |node: NodeId| {
             let seen = self.nodes.get(&node);
             let evacuation = match seen {
                 _ if !directory.members.runs_fsms(node) => Some(MoveReason::Leaving),
                 Some(observation)
-                    if replace_after.is_some_and(|time| lasts(observation.down_since, time)) =>
+                    if replace_after
+                        .is_some_and(|time| has_lasted(observation.down_since, time)) =>
                 {
                     Some(MoveReason::Down)
                 }
@@ -174,8 +175,9 @@ impl Observations {
                 is_up: seen.is_some_and(|observed| observed.down_since.is_none()),
                 accepts: evacuation.is_none()
                     && seen.is_some_and(|observed| observed.unusable_since.is_none()),
-                is_unusable_too_long: seen
-                    .is_some_and(|observed| lasts(observed.unusable_since, NEW_REPLICA_TIMEOUT)),
+                is_unusable_too_long: seen.is_some_and(|observed| {
+                    has_lasted(observed.unusable_since, NEW_REPLICA_TIMEOUT)
+                }),
                 evacuation,
             }
         };
@@ -251,8 +253,8 @@ impl HostNodes {
     /// zone gets one extra point, because it never counts toward `raft.commit_zones`.
     pub(super) fn zone_peers(&self, node: NodeId, others: &[NodeId]) -> usize {
         let zone = &self.get(node).zone;
-        let shares = |other: &&NodeId| **other != node && self.get(**other).zone == *zone;
-        others.iter().filter(shares).count() + usize::from(zone.is_none())
+        let shares_zone = |other: &&NodeId| **other != node && self.get(**other).zone == *zone;
+        others.iter().filter(shares_zone).count() + usize::from(zone.is_none())
     }
 
     /// Whether a node has a zone, and none of `others` shares it.

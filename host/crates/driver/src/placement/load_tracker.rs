@@ -12,7 +12,7 @@ use crate::directory::{DirectoryState, Fsms, Placement};
 /// The maximum load of one replica. Sizes come from other nodes, and their sums must not overflow.
 const MAX_WEIGHT: u64 = 1 << 24;
 
-/// The nodes and replica count shared by fsms that need the same move.
+/// The key that groups fsms with the same nodes and replica count, so that one decision covers all of them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PlacementClass {
     pub(super) nodes: Vec<NodeId>,
@@ -25,9 +25,9 @@ pub(super) type ByWeight = BTreeSet<(u64, GroupId)>;
 /// Tracks the load of each node, and which fsms are moving.
 #[derive(Debug, Default)]
 pub(super) struct LoadTracker {
-    /// The fsms that are counted here.
+    /// The directory's fsms as of the last update, for detecting changes.
     fsms: Fsms,
-    /// The load of one replica, for the groups in which that is more than 1.
+    /// The load of one replica of each group. Groups with the default load of 1 are omitted.
     weights: BTreeMap<GroupId, u64>,
     /// The load of each node, excluding fsms that run on all nodes. A moving replica counts at its destination.
     loads: BTreeMap<NodeId, u64>,
@@ -38,6 +38,7 @@ pub(super) struct LoadTracker {
 }
 
 impl LoadTracker {
+    /// Updates the loads for the fsms that have changed in `directory` since the last call.
     pub(super) fn follow(&mut self, now: Instant, directory: &DirectoryState) {
         let changed = BTreeSet::from_iter(directory.fsms.changed(&self.fsms));
         changed.iter().for_each(|group| self.count(*group, false));
@@ -67,8 +68,8 @@ impl LoadTracker {
         changed.iter().for_each(|group| self.count(*group, true));
     }
 
-    /// Adds an fsm to the sums, or takes it out of them.
-    fn count(&mut self, group: GroupId, adds: bool) {
+    /// Adds an fsm to `loads` and `settled` if `is_adding` is true, and otherwise removes it from them.
+    fn count(&mut self, group: GroupId, is_adding: bool) {
         let Some((_, fsm)) = self.fsms.of(group).filter(|(_, fsm)| !fsm.retiring) else {
             return;
         };
@@ -81,10 +82,10 @@ impl LoadTracker {
         for node in nodes {
             let load = self.loads.entry(*node).or_default();
             debug_assert!(
-                adds || *load >= weight,
+                is_adding || *load >= weight,
                 "the load of {node} must include {group}"
             );
-            *load = match adds {
+            *load = match is_adding {
                 true => *load + weight,
                 false => load.saturating_sub(weight),
             };
@@ -97,7 +98,7 @@ impl LoadTracker {
             count: set.count,
         };
         let groups = self.settled.entry(class.clone()).or_default();
-        if adds {
+        if is_adding {
             groups.insert((weight, group));
         } else if groups.remove(&(weight, group)) && groups.is_empty() {
             self.settled.remove(&class);

@@ -34,7 +34,7 @@ struct MoveProgress {
     counters: BTreeMap<NodeId, u64>,
     advanced_at: Instant,
     /// When the move got its current destination.
-    directed_at: Instant,
+    attempt_started_at: Instant,
 }
 
 impl Progress {
@@ -48,10 +48,10 @@ impl Progress {
         self.observed_at = now;
         self.failures
             .retain(|(_, node), at| now.since(*at) < RETRY_PAUSE && reports.contains_key(node));
-        let mut before = std::mem::take(&mut self.pending);
+        let mut previous = std::mem::take(&mut self.pending);
         for fsm in fsms {
             let (mut pending, voters) = (
-                before.remove(&fsm.group).unwrap_or_default(),
+                previous.remove(&fsm.group).unwrap_or_default(),
                 fsm.present().voters,
             );
             if pending.voters != voters {
@@ -76,7 +76,7 @@ impl Progress {
     /// Restarts the timeout of a move's destination. This does not count as progress.
     pub(super) fn restart_attempt(&mut self, now: Instant, group: GroupId) {
         if let Some(pending) = self.pending.get_mut(&group) {
-            pending.directed_at = now;
+            pending.attempt_started_at = now;
         }
     }
 
@@ -95,18 +95,18 @@ impl Progress {
             .is_some()
     }
 
-    /// How long a move has not advanced, over all its destinations.
+    /// Returns the time since a move last made progress. Changing its destination does not reset this time.
     pub(super) fn idle_time(&self, group: GroupId) -> Duration {
         self.pending.get(&group).map_or(Duration::ZERO, |pending| {
             self.observed_at.since(pending.advanced_at)
         })
     }
 
-    /// How long a move has not advanced toward its current destination.
+    /// Returns the time since a move last made progress or got its current destination, whichever is later.
     pub(super) fn attempt_idle_time(&self, group: GroupId) -> Duration {
         let idle = |pending: &MoveProgress| {
             self.observed_at
-                .since(pending.advanced_at.max(pending.directed_at))
+                .since(pending.advanced_at.max(pending.attempt_started_at))
         };
         self.pending.get(&group).map_or(Duration::ZERO, idle)
     }

@@ -1,4 +1,7 @@
-//! Selects the moves to start in one turn: first repairs, then load balancing.
+//! Selects the replica moves to start in one round: first repairs, then load balancing.
+//!
+//! Fsms with the same nodes and replica count form a *class*, and are considered together. Where a function takes an
+//! optional group, `None` stands for a small replica of any fsm in the class.
 
 pub(super) mod obstacles;
 mod space;
@@ -22,8 +25,8 @@ use crate::directory::{
 /// Two nodes are balanced if their loads differ by at most the higher load divided by this value.
 const BALANCE_PARTS: u64 = 100;
 
-/// The time without progress after which a move gets another destination. After this time per unit of its load, any
-/// move stops blocking other moves on its nodes.
+/// The time without progress after which a move gets another destination. A move also stops blocking other moves on its
+/// nodes after this time multiplied by the replica's load.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The removal of a replica, the addition of one, or both.
@@ -49,15 +52,15 @@ pub(super) struct Round<'a> {
     observations: &'a Observations,
     capacities: &'a Capacities,
     progress: &'a Progress,
-    /// The replicas that `commands` give up because their nodes could not run them.
+    /// The replicas that this round abandons because their nodes could not run them.
     failures: Vec<(GroupId, NodeId)>,
     /// The nodes that take part in a move.
     busy: BTreeSet<NodeId>,
-    /// The groups that `commands` are for.
+    /// The groups for which this round has started a move.
     moved: BTreeSet<GroupId>,
     commands: Vec<DirectoryCommand>,
-    /// Whether a move for a reason other than balance is in progress. Balancing waits, since much of it would be
-    /// undone.
+    /// Whether a move for a reason other than balance is in progress. Such moves shift the loads, so balancing waits
+    /// for them.
     is_repairing: bool,
 }
 
@@ -175,12 +178,12 @@ impl<'a> Round<'a> {
         if !only_grows || nodes.len() <= usize::from(*count) {
             return None;
         }
-        let crowd = |node: &NodeId| self.hosts.zone_peers(*node, nodes);
-        let max_zone_peers = nodes.iter().map(crowd).max()?;
+        let peers_in_zone = |node: &NodeId| self.hosts.zone_peers(*node, nodes);
+        let max_zone_peers = nodes.iter().map(peers_in_zone).max()?;
         let from = fsm
             .coming()
             .into_iter()
-            .find(|node| crowd(node) == max_zone_peers)?;
+            .find(|node| peers_in_zone(node) == max_zone_peers)?;
         Some(Move {
             from: Some(from),
             to: None,
@@ -200,16 +203,16 @@ impl<'a> Round<'a> {
         if !voters.contains(&from) || !self.observations.is_stuck_too_long(group, from) {
             return None;
         }
-        let mut sound = fsm.present().voters;
-        sound.retain(|node| {
+        let mut healthy_voters = fsm.present().voters;
+        healthy_voters.retain(|node| {
             self.hosts.get(*node).is_up && !self.observations.is_stuck(group, *node)
         });
-        let to = match sound
+        let to = match healthy_voters
             .iter()
             .find(|node| self.first_to_replace(&[**node]).is_none())
         {
             Some(kept) => *kept,
-            None if sound.is_empty() || !self.has_majority(&voters) => return None,
+            None if healthy_voters.is_empty() || !self.has_majority(&voters) => return None,
             None => self.target(Some(group), &voters, &[], MoveReason::Down)?,
         };
         Some(Move {
@@ -221,7 +224,8 @@ impl<'a> Round<'a> {
 
     /// Redirects a replica that does not vote yet to a better zone that has become available.
     ///
-    /// If commits require several zones, a leader never makes a change that would leave it too few.
+    /// Otherwise the move might never finish: a leader refuses a membership change that leaves fewer zones than
+    /// `raft.commit_zones` requires.
     fn better_zone(&self, group: GroupId, from: NodeId) -> Option<Move> {
         let set = self.fsm(group).1;
         let rest = without(&set.nodes, from);
@@ -236,12 +240,13 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Adds a zone to a placement with fewer zones than commits require, which the fsm's leader would refuse forever.
+    /// Returns a move that adds a zone, if the desired nodes span fewer zones than `raft.commit_zones`. The fsm's
+    /// leader would never adopt such a placement.
     fn regain_zone(&self, group: GroupId) -> Option<Move> {
         let (fsm, set) = self.fsm(group);
         let (nodes, count) = (&set.nodes, usize::from(set.count));
         let needed = self.observations.commit_zones();
-        // A new placer does not know the zone of a node that is down.
+        // Count zones only if all nodes are up, because a newly elected placer has no report from a node that is down.
         let lacks_zone = self.are_up(nodes) && self.hosts.zones(nodes) < needed;
         if !lacks_zone || !(2..=count).contains(&needed) {
             return None;
@@ -250,12 +255,12 @@ impl<'a> Round<'a> {
         let adds_zone = |node: &NodeId| !nodes.contains(node) && self.hosts.adds_zone(*node, nodes);
         let can_stay =
             |node: &NodeId| self.are_up(&[*node]) && self.first_to_replace(&[*node]).is_none();
-        let is_sound = |node: &NodeId| {
+        let is_usable = |node: &NodeId| {
             self.hosts.get(*node).accepts && !self.observations.is_stuck(group, *node)
         };
         // A departing voter needs no transfer. A stalled one can still store the log, so it is the last resort.
         let mut kept = voters.iter().copied().filter(adds_zone).filter(can_stay);
-        let to = match kept.clone().find(is_sound) {
+        let to = match kept.clone().find(is_usable) {
             Some(to) => to,
             None if self.has_majority(&fsm.voters())
                 && self.hosts.accepting().any(|node| {
@@ -280,7 +285,7 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// The urgent move that the fsms of a class need.
+    /// Returns the move that corrects a class's replica count, or replaces a node that is down or leaving.
     fn repair(
         &self,
         group: Option<GroupId>,
@@ -317,7 +322,8 @@ impl<'a> Round<'a> {
         all.find_map(|from| self.relieve(group, nodes, from, self.hosts.get(from).evacuation))
     }
 
-    /// Moves a replica to a zone that is no worse, or to a better zone if there is no other `reason`.
+    /// Returns a move off the node `from`. With a `reason`, the new zone may hold as many of the fsm's other replicas
+    /// as the old zone. Without one, it must hold fewer.
     fn relieve(
         &self,
         group: Option<GroupId>,
@@ -325,10 +331,10 @@ impl<'a> Round<'a> {
         from: NodeId,
         reason: Option<MoveReason>,
     ) -> Option<Move> {
-        let crowd = self.hosts.zone_peers(from, nodes);
+        let peers_in_zone = self.hosts.zone_peers(from, nodes);
         let max_zone_peers = match reason {
-            Some(_) => crowd,
-            None => crowd
+            Some(_) => peers_in_zone,
+            None => peers_in_zone
                 .checked_sub(1)
                 .filter(|_| self.hosts.all_have_zones())?,
         };
@@ -378,7 +384,7 @@ impl<'a> Round<'a> {
                 to: Some(to),
                 reason: MoveReason::Balance,
             };
-            // A small gap may close by itself while a wide one is being closed.
+            // Skip pairs whose load gap is at most half of the widest, since closing the widest may close theirs too.
             if widest.is_some_and(|widest| gap * 2 <= widest || !self.is_free(step)) {
                 continue;
             }
@@ -390,8 +396,8 @@ impl<'a> Round<'a> {
             });
             // Moving more than half of the gap would only reverse the imbalance.
             let heaviest = fitting.filter_map(|(_, groups)| {
-                let mut light = groups.range(..=(gap / 2, GroupId(u64::MAX)));
-                let (weight, group) = light.rfind(|(_, group)| {
+                let mut light_enough = groups.range(..=(gap / 2, GroupId(u64::MAX)));
+                let (weight, group) = light_enough.rfind(|(_, group)| {
                     self.may_move(*group, step.reason) && self.admits(Some(*group), to, step.reason)
                 })?;
                 // Prefer the largest class. If two nodes shared most fsms, neither could take over the other's.
@@ -408,10 +414,10 @@ impl<'a> Round<'a> {
 
     /// Returns the node to replace first, and the reason. A node that is down has priority, since it blocks the others.
     fn first_to_replace(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
-        let exits = nodes
+        let evacuations = nodes
             .iter()
             .filter_map(|node| Some((*node, self.hosts.get(*node).evacuation?)));
-        let urgent = exits.filter(|(_, reason)| reason.is_urgent());
+        let urgent = evacuations.filter(|(_, reason)| reason.is_urgent());
         urgent.min_by_key(|(node, reason)| (self.hosts.get(*node).is_up, *reason))
     }
 
@@ -475,15 +481,15 @@ impl<'a> Round<'a> {
         if !plan(self, None).is_some_and(|step| self.is_free(step)) {
             return;
         }
-        let mut able = groups.iter().filter_map(|&(_, group)| {
+        let mut candidates = groups.iter().filter_map(|&(_, group)| {
             let step = plan(self, Some(group))?;
             self.may_move(group, step.reason).then_some((group, step))
         });
         // Stalled groups come last, since their moves may occupy the nodes until they time out.
-        let running = able
+        let running = candidates
             .clone()
             .find(|(group, _)| !self.observations.has_stuck_replica(*group));
-        let Some((group, step)) = running.or_else(|| able.next()) else {
+        let Some((group, step)) = running.or_else(|| candidates.next()) else {
             return;
         };
         let step = self.prefer_removing_stalled(group, step);
@@ -534,6 +540,7 @@ impl<'a> Round<'a> {
             .extend(nodes.filter(|node| self.hosts.get(*node).is_up));
     }
 
+    /// Returns true if neither node of `step` takes part in another move.
     fn is_free(&self, step: Move) -> bool {
         step.from
             .iter()

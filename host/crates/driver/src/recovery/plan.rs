@@ -35,7 +35,8 @@ impl Survivor {
             WorkerState::Quarantined(_)
             | WorkerState::WaitingForSnapshot { .. }
             | WorkerState::Retired => false,
-            // The entry can be skipped once the fsm has a leader again.
+            // A worker that halted at a skippable entry is usable, since the entry can be skipped once there is a
+            // leader.
             WorkerState::Halted { .. } => worker.stuck.is_some(),
             _ => true,
         });

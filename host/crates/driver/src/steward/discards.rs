@@ -31,7 +31,7 @@ pub(super) fn discard_unneeded(now: Instant, view: &View) -> Vec<ReconcileAction
         return Vec::new();
     }
     let directory = &view.directory.1;
-    let goes = |what: &Attachment, since: Instant| match what {
+    let is_unneeded = |what: &Attachment, since: Instant| match what {
         _ if view.named.get(what) == Some(&true) => false,
         Attachment::Plugin(plugin) => !directory.wants_plugin(plugin),
         Attachment::Image(image) => {
@@ -39,7 +39,8 @@ pub(super) fn discard_unneeded(now: Instant, view: &View) -> Vec<ReconcileAction
         }
     };
     let stored = view.stored.iter();
-    let gone = stored.filter(|(what, since)| goes(what, **since));
-    gone.map(|(&what, &since)| ReconcileAction::Discard { what, since })
+    let unneeded = stored.filter(|(what, since)| is_unneeded(what, **since));
+    unneeded
+        .map(|(&what, &since)| ReconcileAction::Discard { what, since })
         .collect()
 }

@@ -32,8 +32,8 @@ impl Reconciler {
     /// again while its leader keeps sending messages.
     pub(super) fn host_added_replicas(&self, view: &View) -> Vec<ReconcileAction> {
         let strangers = view.strangers.iter();
-        let welcome = |stranger| self.host_added_replica(&view.directory.1, stranger);
-        strangers.filter_map(welcome).collect()
+        let host_action = |stranger| self.host_added_replica(&view.directory.1, stranger);
+        strangers.filter_map(host_action).collect()
     }
 
     fn host_added_replica(
@@ -49,9 +49,10 @@ impl Reconciler {
             // A founder has group 0 from the beginning.
             return (replica.born > 0).then(|| host(group, replica.born, &[], 0, None));
         }
-        // A group that the directory does not know yet is reported again. A removed group stays removed.
+        // Ignore a group that the directory lacks. Either it was removed, or it is new and its leader will make contact
+        // again.
         let (_, fsm) = directory.fsm_of(group)?;
-        // No entry of the log names the founders.
+        // A founder (`born` is 0) must be confirmed by the directory, because no log entry lists the founders.
         (replica.born > 0 || is_founder(replica.node, fsm))
             .then(|| self.host(directory, fsm, replica.born, self.config.epoch))
     }
@@ -79,15 +80,16 @@ impl Reconciler {
 pub(super) fn remove_replicas(view: &View) -> Vec<ReconcileAction> {
     let (index, directory) = &view.directory;
     let groups = view.groups.values();
-    let gone = groups.filter(|status| match directory.fsm_of(status.group) {
+    let obsolete = groups.filter(|status| match directory.fsm_of(status.group) {
         Some((_, fsm)) => has_left(status.raft.id, fsm),
         // Keep a group that is newer than this node's copy of the directory.
         None => status.group != GroupId::SYSTEM && status.group.0 <= *index,
     });
-    gone.map(remove).collect()
+    obsolete.map(remove).collect()
 }
 
-/// Inquiries for replicas that are not wanted, and whose addition is not known to be committed.
+/// Returns membership inquiries for the local replicas that the directory does not want, and whose addition may never
+/// have been committed.
 pub(super) fn inquiries(view: &View) -> impl Iterator<Item = ReconcileAction> {
     view.groups
         .values()
@@ -179,8 +181,8 @@ fn is_founder(node: NodeId, fsm: &Fsm) -> bool {
 /// If the configuration has an earlier replica of the same node, `replica` was added by an overwritten entry, and is
 /// replaced when the leader makes contact. Removing it would leave a tombstone that also bars the real member.
 fn has_left(replica: ReplicaId, fsm: &Fsm) -> bool {
-    let is_it_or_earlier = |id: ReplicaId| id.node == replica.node && id.born <= replica.born;
+    let is_same_or_earlier = |id: ReplicaId| id.node == replica.node && id.born <= replica.born;
     fsm.members.as_ref().is_some_and(|members| {
-        members.index >= replica.born && members.index > 0 && !members.all().any(is_it_or_earlier)
+        members.index >= replica.born && members.index > 0 && !members.all().any(is_same_or_earlier)
     })
 }

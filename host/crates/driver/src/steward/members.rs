@@ -48,7 +48,8 @@ pub(super) fn reconcile_led_fsms(view: &View) -> Vec<ReconcileAction> {
             let change = if has_intact_state(view, status) {
                 next(&wanted)
             } else {
-                // A successor may be the only replica that runs. It needs its vote to lead, and to end the change.
+                // This leader's state may be damaged, so a new replica may be the only working one. Promote new
+                // replicas before removing any, so that one of them can take over and finish the change.
                 let addition =
                     with_departing_replicas(status, &wanted).and_then(|members| next(&members));
                 addition.or_else(|| {
@@ -99,13 +100,13 @@ fn removes(change: &ConfigurationChange) -> bool {
     changes.any(|change| matches!(change, Change::Remove(_)))
 }
 
-/// Whether this node's replica is known to have the state. A leader never removes itself, so its copy is one that
-/// stays.
+/// Returns true if this node's replica is known to have the state. A leader never removes itself, so an intact copy
+/// then survives any removal that it proposes.
 fn has_intact_state(view: &View, status: &GroupStatus) -> bool {
     let worker = view.workers.get(&status.group);
     worker.is_some_and(|worker| match worker.state {
         WorkerState::Running | WorkerState::Failed { .. } | WorkerState::Retired => true,
-        // An fsm that awaits its restore has no state. Any other has yet to read its files.
+        // An fsm that awaits a restore has no state to lose. Any other starting fsm has not yet verified its files.
         WorkerState::Starting => worker.spec.is_none() && worker.applied >= status.raft.commit,
         _ => false,
     })
@@ -131,17 +132,19 @@ fn may_delete_last_copy(view: &View, status: &GroupStatus, action: &ReconcileAct
     };
     let witnesses = &status.raft.configuration.witnesses;
     let has_state = |node: NodeId| {
-        let is_there = view.peers.get(&node) == Some(&Peer::Connected);
+        let is_connected = view.peers.get(&node) == Some(&Peer::Connected);
         witnesses.iter().all(|witness| witness.node != node)
-            && (is_there || view.directory.1.members.runs_fsms(node))
+            && (is_connected || view.directory.1.members.runs_fsms(node))
     };
     let mut changes = change.changes.iter();
     changes.any(|change| matches!(change, Change::Remove(node) if has_state(*node)))
 }
 
-/// Whether changes delete a copy of the state and leave so few that the leader has to verify its own first.
+/// Returns true if `changes` delete a copy of the state and leave so few voters that the leader must first verify its
+/// own copy.
 ///
-/// A node that `is_given_up` is removed while it is down. It could repair nothing, so nothing is gained by keeping it.
+/// `is_given_up` identifies nodes that are being removed while down. Their copies are unusable anyway, and do not
+/// count.
 pub fn leaves_few_copies(
     configuration: &Configuration,
     changes: &[Change],

@@ -81,27 +81,27 @@ fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change])
             Change::Learner(node) | Change::Remove(node) => after.remove(node),
         };
     }
-    let current = |voters: &BTreeSet<NodeId>| {
+    let count_up_to_date = |voters: &BTreeSet<NodeId>| {
         voters
             .iter()
-            .filter(|voter| is_current(view, raft, **voter))
+            .filter(|voter| is_up_to_date(view, raft, **voter))
             .count()
     };
     let has_successors = after.is_superset(&wanted.voters);
-    let has_enough = current(&after) >= current(&before).min(wanted.voters.len());
+    let has_enough = count_up_to_date(&after) >= count_up_to_date(&before).min(wanted.voters.len());
     after
         .difference(&before)
-        .all(|voter| is_current(view, raft, *voter))
+        .all(|voter| is_up_to_date(view, raft, *voter))
         && (after.is_superset(&before) || has_successors && has_enough)
 }
 
-fn is_current(view: &View, raft: &Status, node: NodeId) -> bool {
+fn is_up_to_date(view: &View, raft: &Status, node: NodeId) -> bool {
     // Require the replica to have the latest configuration entry. Lag alone is a poor test: in a short log, even a
     // replica that still waits for its snapshot is only a few entries behind.
     let mut peers = raft.peers.iter();
     let has_state =
         peers.any(|peer| peer.id.node == node && peer.matched >= raft.configuration.index);
     // Check the connection, because an idle (quiescent) group sends no heartbeats and does not notice a lost peer.
-    let is_there = view.peers.get(&node) == Some(&Peer::Connected);
-    node == raft.id.node || has_state && is_there && has_caught_up(raft, node)
+    let is_connected = view.peers.get(&node) == Some(&Peer::Connected);
+    node == raft.id.node || has_state && is_connected && has_caught_up(raft, node)
 }

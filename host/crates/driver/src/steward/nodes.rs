@@ -82,18 +82,19 @@ impl NodeReconciler {
         };
         let mut actions = Vec::new();
         actions.extend(stop_if_removed(config.node, view));
-        actions.extend(self.own_priority(config.node, directory));
+        actions.extend(self.sync_priority(config.node, directory));
         actions.extend(fetch_authority_key(config.node, view));
-        let duty = self.next_command(now, config, view, system);
-        let duties = duty.into_iter().chain(self.orphans.turn(now, view));
-        actions.extend(duties.filter(|_| system.raft.role == Role::Leader));
-        actions.extend(self.own_address(config.node, directory, system));
+        let node_command = self.next_command(now, config, view, system);
+        let leader_commands = node_command.into_iter().chain(self.orphans.turn(now, view));
+        actions.extend(leader_commands.filter(|_| system.raft.role == Role::Leader));
+        actions.extend(self.sync_address(config.node, directory, system));
         let wanted = self.wanted_system(now, directory, system);
         actions.extend(members::next_member_change(system, &wanted));
         actions
     }
 
-    /// The next command about the nodes, from the leader of group 0.
+    /// Returns the next directory command that founds the cluster, or promotes or drops a node. Only the leader of
+    /// group 0 submits it.
     fn next_command(
         &mut self,
         now: Instant,
@@ -109,9 +110,9 @@ impl NodeReconciler {
             }));
         }
         // Wait until all nodes support access tokens, because an older node could not apply `FoundAccess`.
-        let is_known = || Gate::Access.is_open_in(members::common_epoch(view));
+        let supports_tokens = || Gate::Access.is_open_in(members::common_epoch(view));
         if let Some(token) = config.admin.filter(|_| directory.access.is_empty())
-            && is_known()
+            && supports_tokens()
         {
             return Some(command(DirectoryCommand::FoundAccess { token }));
         }
@@ -175,7 +176,7 @@ impl NodeReconciler {
     }
 
     /// Returns the action that applies this node's election priority, if the directory has changed it.
-    fn own_priority(
+    fn sync_priority(
         &mut self,
         node: NodeId,
         directory: &DirectoryState,
@@ -187,7 +188,7 @@ impl NodeReconciler {
     }
 
     /// Returns the command that updates this node's address in the directory.
-    fn own_address(
+    fn sync_address(
         &mut self,
         node: NodeId,
         directory: &DirectoryState,
@@ -201,12 +202,13 @@ impl NodeReconciler {
             .any(|(id, member)| *id != node && member.quic == quic)
         {
             // Nodes that have swapped addresses would deadlock, so each releases its old address first.
-            let nowhere = format!("moving-{node}");
-            if known.quic != nowhere {
-                quic = nowhere;
+            let placeholder = format!("moving-{node}");
+            if known.quic != placeholder {
+                quic = placeholder;
             }
         } else if known.quic == quic && known.http == http {
-            // An entry that is still to be applied may have the address of the last run.
+            // The directory has the new address, but an unapplied entry from before the restart could still overwrite
+            // it. Keep checking until the whole log is applied.
             let raft = &system.raft;
             let is_current = raft.leader.is_some() && raft.last.term >= raft.hard_state.term;
             if is_current && system.applied >= raft.last.index {
@@ -234,7 +236,8 @@ pub fn has_left(
     let members = system.configuration.members();
     // A configuration older than the directory proves nothing: the node may have joined since.
     system.applied >= *index
-        // No entry names the founders, so a node that joined knows no members before the first change.
+        // An empty configuration proves nothing either: no log entry lists the initial members, so a node that joined
+        // later knows none until it applies a membership change.
         && !members.is_empty()
         && directory.members.is_removed(node)
         && members.iter().all(|id| id.node != node)
@@ -255,14 +258,16 @@ fn removable_node(directory: &DirectoryState) -> Option<NodeId> {
         .nodes
         .iter()
         .filter(|(_, member)| member.leaving);
-    let free = |node: &NodeId| {
+    let is_unused = |node: &NodeId| {
         directory.fsms.values().all(|fsm| match &fsm.members {
             _ if fsm.is_placed_on(*node) => false,
             Some(members) => members.all().all(|id| id.node != *node),
             None => !fsm.nodes.contains(node),
         })
     };
-    leaving.find(|(node, _)| free(node)).map(|(node, _)| *node)
+    leaving
+        .find(|(node, _)| is_unused(node))
+        .map(|(node, _)| *node)
 }
 
 /// Returns the task that fetches the certificate authority's key, which any potential leader of group 0 needs to admit

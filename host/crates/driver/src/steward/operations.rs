@@ -19,7 +19,8 @@ use crate::operations::{
 /// Creates missing members and expires operations, while this node leads the directory.
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
-    /// When each undecided operation reached its progress. Followers measure too, so an election restarts no timeout.
+    /// When each undecided operation last made progress, keyed by its id and progress count. Followers track this too,
+    /// so that an election does not restart the timeouts.
     since: BTreeMap<(OperationId, u32), Instant>,
 }
 
@@ -57,7 +58,7 @@ pub(super) fn member_steps(view: &View) -> impl Iterator<Item = ReconcileAction>
         WorkerState::Starting | WorkerState::Running | WorkerState::Failed { .. } => {
             member_step(directory, group, worker.operation.as_ref()).map(ReconcileAction::Begin)
         }
-        // A removal may be the only way to free space.
+        // Continue removals even without disk space, because they may be the only way to free some.
         WorkerState::WaitingForRoom { .. }
             if matches!(
                 directory.lock_of(group)?.kind,
@@ -66,7 +67,8 @@ pub(super) fn member_steps(view: &View) -> impl Iterator<Item = ReconcileAction>
         {
             member_step(directory, group, worker.operation.as_ref()).map(ReconcileAction::Begin)
         }
-        // A cancellation of an earlier release retired the log first, and may have been interrupted.
+        // Earlier releases cancelled by retiring the fsm's log before updating the directory. Finish such a
+        // cancellation if it was interrupted.
         WorkerState::Retired
             if directory.uses(Feature::Operations) && !directory.fsm_of(group)?.1.retiring =>
         {

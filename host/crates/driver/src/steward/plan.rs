@@ -23,9 +23,9 @@ pub fn is_active(status: &Status, node: NodeId) -> bool {
 /// Returns true if the learner on `node` may be promoted, according to its leader's `status`.
 pub(super) fn has_caught_up(status: &Status, node: NodeId) -> bool {
     // A learner below the floor still needs a snapshot, however short the log is.
-    let least = (status.last.index.saturating_sub(MAX_LAG)).max(status.floor.index);
+    let min_matched = (status.last.index.saturating_sub(MAX_LAG)).max(status.floor.index);
     let mut peers = status.peers.iter();
-    peers.any(|peer| peer.id.node == node && peer.active && peer.matched >= least)
+    peers.any(|peer| peer.id.node == node && peer.active && peer.matched >= min_matched)
 }
 
 /// The next membership action of a group's leader.
@@ -71,15 +71,15 @@ pub(super) fn next_step(status: &Status, wanted: &Wanted) -> Step {
     let promotions = members.promotions(wanted);
     let departures = members.departures(wanted);
     let own = status.id.node;
-    let departs = departures.iter().any(|change| change.node() == own);
-    let late = members.has_lagging_learner(wanted);
+    let leader_departs = departures.iter().any(|change| change.node() == own);
+    let awaits_learner = members.has_lagging_learner(wanted);
     let changes: Vec<Change> = match (promotions.is_empty(), departures.is_empty()) {
-        (true, true) if late => return Step::Wait,
+        (true, true) if awaits_learner => return Step::Wait,
         (true, true) => return Step::Done,
         // Delay removals until the replacement has caught up.
-        (_, false) if late => promotions,
-        _ if departs && !promotions.is_empty() => promotions,
-        _ if departs => match members.successor(wanted, own) {
+        (_, false) if awaits_learner => promotions,
+        _ if leader_departs && !promotions.is_empty() => promotions,
+        _ if leader_departs => match members.successor(wanted, own) {
             Some(successor) => return Step::HandOver(successor),
             None => return Step::Wait,
         },
@@ -144,8 +144,8 @@ impl<'a> LedMembers<'a> {
         if newcomers.is_empty() {
             // Add one witness at a time: it counts towards the quorum before it has been reached. It may even have left
             // the cluster without this leader's knowledge, so the others must form a majority without it.
-            let may_come = self.all_active() && self.witnesses.len() + 1 < self.voters.len();
-            return witnesses.take(1).filter(|_| may_come).collect();
+            let can_add_witness = self.all_active() && self.witnesses.len() + 1 < self.voters.len();
+            return witnesses.take(1).filter(|_| can_add_witness).collect();
         }
         newcomers
     }
@@ -187,12 +187,13 @@ impl<'a> LedMembers<'a> {
 
     /// Returns the best successor of the leader `own`: the remaining voter with the longest matched log.
     fn successor(&self, wanted: &Wanted, own: NodeId) -> Option<NodeId> {
-        let stay = self.status.peers.iter().filter(|peer| {
+        let candidates = self.status.peers.iter().filter(|peer| {
             let node = peer.id.node;
             peer.active && node != own && self.voters.contains(&node)
         });
-        let stay = stay.filter(|peer| wanted.voters.contains(&peer.id.node));
-        stay.max_by_key(|peer| peer.matched)
+        let candidates = candidates.filter(|peer| wanted.voters.contains(&peer.id.node));
+        candidates
+            .max_by_key(|peer| peer.matched)
             .map(|peer| peer.id.node)
     }
 

@@ -25,9 +25,10 @@ fn next_step(view: &View, status: &GroupStatus) -> Option<ReconcileAction> {
     let configuration = &raft.configuration;
     if !configuration.outgoing.is_empty() || !configuration.voters.iter().eq([&raft.id]) {
         let is_due = raft.last.index < recovery.index && removed_nodes_have_left(view);
-        return is_due.then(|| force(view, status, recovery));
+        return is_due.then(|| force_entries(view, status, recovery));
     }
-    // A worker is ahead of the commit index from when it has raised the index until its snapshot has replaced the log.
+    // The worker raises its index before its snapshot replaces the log, and is ahead of the commit index in between.
+    // The recovery is complete only after both steps.
     let applied = view.workers.get(&group)?.applied;
     let is_done =
         raft.role == Role::Leader && configuration.index < applied && applied <= raft.commit;
@@ -40,7 +41,8 @@ fn next_step(view: &View, status: &GroupStatus) -> Option<ReconcileAction> {
     })
 }
 
-/// A removed node is refused only once it is no longer a member of group 0.
+/// Returns true if all removed nodes have left group 0. Until then, their messages are still accepted and could
+/// interfere with the recovery.
 fn removed_nodes_have_left(view: &View) -> bool {
     let (index, directory) = &view.directory;
     view.workers.get(&GroupId::SYSTEM).is_some_and(|system| {
@@ -52,7 +54,7 @@ fn removed_nodes_have_left(view: &View) -> bool {
     })
 }
 
-fn force(view: &View, status: &GroupStatus, recovery: &Recovery) -> ReconcileAction {
+fn force_entries(view: &View, status: &GroupStatus, recovery: &Recovery) -> ReconcileAction {
     let (group, directory) = (status.group, &*view.directory.1);
     let configuration = &status.raft.configuration;
     let mut settlement = OperationEvidence::default().settlement(directory, group);

@@ -83,7 +83,7 @@ impl WorkerRepair {
                 Fetch::AuthorityKey => {}
             }
         }
-        let may_be = |group: &GroupId, is: fn(&WorkerState) -> bool| {
+        let may_be_in_state = |group: &GroupId, is: fn(&WorkerState) -> bool| {
             !view.shows(*group)
                 || view
                     .workers
@@ -91,17 +91,17 @@ impl WorkerRepair {
                     .is_some_and(|worker| is(&worker.state))
         };
         self.stalled_after_fetch.retain(|group| {
-            may_be(group, |state| {
+            may_be_in_state(group, |state| {
                 matches!(state, WorkerState::WaitingForSnapshot { .. })
             })
         });
         self.plugin_unavailable.retain(|group| {
-            may_be(group, |state| {
+            may_be_in_state(group, |state| {
                 matches!(state, WorkerState::WaitingForPlugin { .. })
             })
         });
         self.repair_backoff.retain(|group, _| {
-            may_be(group, |state| {
+            may_be_in_state(group, |state| {
                 matches!(
                     state,
                     WorkerState::Halted { .. } | WorkerState::Quarantined(_)

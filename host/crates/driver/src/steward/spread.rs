@@ -35,8 +35,8 @@ struct GroupLeadership {
     candidates: BTreeSet<NodeId>,
 }
 
-/// Returns the transfers after which no node leads two more groups than another that could lead one of them. Nodes in
-/// `drained` should lead nothing.
+/// Returns leadership transfers that balance the nodes. Afterwards, no group could move to a node that leads at least
+/// two groups fewer than its current leader. Nodes in `drained` should lead nothing.
 pub fn spread(
     directory: &DirectoryState,
     drained: &BTreeSet<NodeId>,

@@ -16,16 +16,16 @@ use crate::payload::{Body, retires};
 impl Applier {
     /// Scans the committed entries for `Skip` entries. Returns true if one forced a rebuild.
     pub(in crate::fsm) fn look_ahead(&mut self, outbox: &mut Outbox) -> Result<bool, StopReason> {
-        let mut has_begun_again = false;
+        let mut has_rebuilt = false;
         while let Some(from) = self.lookahead.next_unscanned() {
             for entry in &read(&self.context, self.group, from, self.lookahead.commit())? {
                 if let Some(index) = skipped_by(entry) {
-                    has_begun_again |= self.skip(index, outbox)?;
+                    has_rebuilt |= self.skip(index, outbox)?;
                 }
                 self.lookahead.mark_scanned(entry);
             }
         }
-        Ok(has_begun_again)
+        Ok(has_rebuilt)
     }
 
     /// Skips an entry. Returns true if it was already applied and the state was rebuilt without it.

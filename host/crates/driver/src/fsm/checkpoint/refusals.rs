@@ -14,7 +14,7 @@ pub(in crate::fsm) fn has_timers(count: usize) -> GuestFailure {
     ))
 }
 
-/// Refuses a plugin with which a link or an answer would be lost.
+/// Refuses a plugin that cannot take over the fsm's links, or lacks the callback method for a pending answer.
 pub(super) fn check_links(
     replicated: &ReplicatedState,
     schema: Option<&Schema>,

@@ -71,7 +71,7 @@ enum GuestPart {
 
 #[derive(Debug)]
 struct PortableState {
-    /// `None` once it is installed.
+    /// The instance that loaded the state, or `None` after it has become the live instance.
     instance: Option<Instance>,
     /// The rows from which the instance started.
     rows: Option<Rows>,
@@ -102,8 +102,8 @@ impl Checkpoint<'_> {
         }
         let empty = self.replicated.clone();
         // Start an instance to find out whether the plugin has methods and is imaged.
-        let begun = self.guest.begin(Base::new(spec, self.environment, None));
-        let staged = begun.and_then(|_| {
+        let started = self.guest.begin(Base::new(spec, self.environment, None));
+        let staged = started.and_then(|_| {
             self.replicated
                 .begin(self.environment, self.guest.schema().as_deref());
             self.replicated.run(spec);
@@ -139,7 +139,8 @@ impl Checkpoint<'_> {
         let guest =
             if let Some(image) = upload.only_image(machines, spec, is_imaged, rows.as_ref())? {
                 self.guest.discard();
-                // An image that exceeds the limits must fail now, and not after the decision.
+                // Instantiate the image now to check the limits. Once the restore is committed, it can no longer be
+                // refused.
                 FrozenImage::after_entry(self.environment, Arc::clone(&image))
                     .fork(machines, spec, false)?;
                 GuestPart::Image(image)
@@ -213,13 +214,15 @@ impl Checkpoint<'_> {
         }
     }
 
+    /// Returns the replicated state as it will be after the restore.
     fn replicated_after(&self, host: &HostPart) -> ReplicatedState {
         let (mut next, schema) = (self.replicated.clone(), host.schema.as_deref());
         if next.spec().is_none() {
             next.begin(self.environment, schema);
             next.run(&host.spec);
             if let Some(state) = next.host_state_mut() {
-                // These queues stand in for those of the lost state, so the replacement below holds them.
+                // The fsm has no state yet, so create a queue for each link that the directory lists. `replace_links`
+                // below then pauses these queues, as it would for an existing fsm.
                 for (link, route) in host.routes.clone() {
                     state.apply_link(
                         self.position,

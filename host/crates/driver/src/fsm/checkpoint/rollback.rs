@@ -16,28 +16,35 @@ impl Checkpoint<'_> {
     /// Switches to an earlier plugin. Keys and sessions are kept, so that a retry gets the acknowledged answer.
     pub(super) fn roll_back(
         &mut self,
-        present: MachineSpec,
+        current_spec: MachineSpec,
         rollback: &Rollback,
     ) -> Result<ChainLink, StepError> {
         let (plugin, index) = (rollback.plugin, self.position.index);
+        // A replayed state is valid only if it includes every entry before this one.
         if matches!(rollback.state, StateAfter::Replayed { after, .. } if after != index - 1) {
             return Err(in_use().into());
         }
         if !self.context.machines.has(&plugin) {
             return Err(StopReason::PluginMissing(plugin).into());
         }
-        let (spec, entry) = (MachineSpec { plugin, ..present }, self.environment);
+        let (spec, entry) = (
+            MachineSpec {
+                plugin,
+                ..current_spec
+            },
+            self.environment,
+        );
         let schema = self.context.machines.schema(&spec);
         let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
         let schema = schema.as_deref();
         self.save_until(0)?;
-        let mut back = self.replicated.clone();
-        check_links(&back, schema)?;
-        let header = self.header(&back, &spec);
-        let stranded = back
+        let mut next_state = self.replicated.clone();
+        check_links(&next_state, schema)?;
+        let header = self.header(&next_state, &spec);
+        let stranded = next_state
             .host_state_mut()
             .map_or(0, |state| state.drop_stranded(schema));
-        back.begin(entry, schema);
+        next_state.begin(entry, schema);
         let file = match &rollback.state {
             StateAfter::Present {
                 drops_timers: false,
@@ -49,12 +56,12 @@ impl Checkpoint<'_> {
                 dropped,
                 drops_timers,
             } => {
-                self.check_durations(&back, &spec, schema)?;
-                back.activate(entry, &spec);
+                self.check_durations(&next_state, &spec, schema)?;
+                next_state.activate(entry, &spec);
                 let rows = self.guest.rows().cloned();
                 self.write_logical(
                     &header,
-                    (&back, rows),
+                    (&next_state, rows),
                     RestartCause::CodeRollback {
                         accepts_losses: *drops_timers,
                     },
@@ -67,17 +74,21 @@ impl Checkpoint<'_> {
             }
             StateAfter::Replayed { image, .. } => {
                 let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
-                back.replace_host_state(index, upload.read_session_section(schema.is_some())?.1);
-                check_links(&back, schema)?;
+                next_state
+                    .replace_host_state(index, upload.read_session_section(schema.is_some())?.1);
+                check_links(&next_state, schema)?;
                 // Replacing the timers also removed the host's timers, so set them again.
-                back.begin(entry, schema);
+                next_state.begin(entry, schema);
                 let rows = upload.rows(&*self.context.machines, &spec)?;
                 let max_bytes = spec.limits.snapshot_bytes;
-                self.write_logical(&header, (&back, rows), RestartCause::Restore, |_, file| {
-                    upload.copy_state(max_bytes, file)
-                })?
+                self.write_logical(
+                    &header,
+                    (&next_state, rows),
+                    RestartCause::Restore,
+                    |_, file| upload.copy_state(max_bytes, file),
+                )?
             }
         };
-        self.begin_from_logical(&header, file, back)
+        self.begin_from_logical(&header, file, next_state)
     }
 }

@@ -91,7 +91,8 @@ impl Checkpoint<'_> {
             })
     }
 
-    /// Converts rows to the schema of `spec`. If that needed the state, returns what `state` has written.
+    /// Converts `rows` to the schema of `spec`. A conversion needs the serialized state, so it calls `state` and
+    /// returns the bytes for reuse. Returns `None` if there was nothing to convert.
     pub(super) fn convert_rows(
         &mut self,
         spec: &MachineSpec,
@@ -117,7 +118,7 @@ impl Checkpoint<'_> {
         }
         reinstate(rows, spec.plugin)?;
         let plan = target.plan(rows)?;
-        // The first write to a table can come after the operator has seen a plan without losses.
+        // Check for data loss again, because a table may have received its first rows since the operator saw the plan.
         if cause
             == (RestartCause::CodeRollback {
                 accepts_losses: false,
@@ -128,7 +129,8 @@ impl Checkpoint<'_> {
             return Err(refusal(format!("the rows of `{table}` would lose fields: run the rollback again, and accept its losses")).into());
         }
         if plan.jobs.is_empty() {
-            // Retained tables can be larger than their successors, and no backup above the limit can be restored.
+            // The tables reinstated for an earlier plugin can be larger than those they replace. Enforce the size
+            // limit, because a backup that exceeds it could not be restored.
             if rows.bytes() > spec.limits.store_bytes.max(bytes_before) {
                 return Err(MigrationError::out_of_space(&spec.limits).into());
             }

@@ -45,8 +45,8 @@ pub(super) struct Deliveries {
     /// The first message of a link request that the receiver has rejected.
     rejected: Option<u64>,
     acknowledge_at: Option<Instant>,
-    /// The receiver took no message of the last link request. Each retry enters its log, so a retry has a single
-    /// message.
+    /// Whether the receiver accepted no message of the last request. Retries then carry a single message, because each
+    /// retry is written to the receiver's log.
     is_deferred: bool,
 }
 
@@ -54,7 +54,7 @@ impl Deliveries {
     /// Sends the next link request, or returns the entry that the last reply requires.
     pub(super) fn poll(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         named: NamedQueue<'_>,
         to: GroupId,
         has_room: bool,
@@ -67,7 +67,7 @@ impl Deliveries {
         if self.next < settled {
             // An earlier relay settled these messages, but may have stopped before acknowledging them.
             self.next = settled;
-            self.acknowledge_at = Some(round.now + ACKNOWLEDGE_DELAY);
+            self.acknowledge_at = Some(context.now + ACKNOWLEDGE_DELAY);
         }
         let end = queue.sent.min(settled + DELIVERY_WINDOW as u64);
         let is_due = match (queue.state, self.rejected, self.accepted) {
@@ -90,19 +90,20 @@ impl Deliveries {
             _ if queue.backlog() > 0 => has_room && self.next < end,
             _ => self
                 .acknowledge_at
-                .is_some_and(|deadline| round.has_reached(deadline)),
+                .is_some_and(|deadline| context.has_reached(deadline)),
         };
-        if is_due && let Some(ticket) = self.slot.begin(round, &link) {
+        if is_due && let Some(ticket) = self.slot.begin(context, &link) {
             let sender = Sender {
                 fsm: named.fsm.to_owned(),
                 link,
             };
             let parcel = self.parcel(sender, named, end);
-            round.actions.push(Action::Deliver { ticket, to, parcel });
+            context.actions.push(Action::Deliver { ticket, to, parcel });
         }
         None
     }
 
+    /// Builds the next request: an opening handshake, an acknowledgement, or the messages numbered below `end`.
     fn parcel(&mut self, sender: Sender, named: NamedQueue<'_>, end: u64) -> LinkRequest {
         let queue = named.queue;
         let (generation, settled) = (queue.generation, queue.settled());

@@ -27,7 +27,8 @@ const MAX_UNSETTLED_BYTES: usize = 1 << 20;
 
 /// The bytes by which the pending answers of one fsm may exceed the sizes of their queues before delivery stops.
 ///
-/// Answers that wait for queue space need delivery to continue. Callbacks that multiply messages forever need a limit.
+/// Some excess is necessary, because a callback may be waiting for queue space that only further deliveries free. The
+/// limit stops callbacks that keep sending more messages than they consume.
 pub const ANSWER_OVERFLOW_BYTES: u64 = 64 << 20;
 
 const TOO_MANY_ANSWERS: &str = "too many answers are pending: fix their callback method, or raise `--queue-bytes` \
@@ -59,7 +60,7 @@ pub(super) struct LinkRelay {
 impl LinkRelay {
     pub(super) fn poll(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         link: &str,
         view: &LinkView,
         routes: &Routes,
@@ -77,7 +78,7 @@ impl LinkRelay {
         let hook = routes.hooks.get(link).copied();
         // Retry at once when the URL or secret changes, because earlier failures do not apply to the new settings.
         if std::mem::replace(&mut self.hook, hook) != hook {
-            self.requests.retry(round.now);
+            self.requests.retry(context.now);
         }
         let route = routes.outgoing.get(link).copied();
         self.is_half_removed =
@@ -106,7 +107,7 @@ impl LinkRelay {
                 let pending = view.answers.get(link).map_or(0, |pending| pending.bytes);
                 let fsm = &routes.fsm;
                 self.send_messages(
-                    round,
+                    context,
                     NamedQueue {
                         fsm,
                         link,
@@ -121,10 +122,10 @@ impl LinkRelay {
         };
         // Propose receipts first, because the step may settle messages as `unknown` whose answers are known.
         if let Some(queue) = queue.filter(|queue| queue.state == LinkState::Open) {
-            self.propose_receipts(round, link, queue);
+            self.propose_receipts(context, link, queue);
         }
         if let Some(step) = step {
-            self.proposer.propose_step(round, link, step);
+            self.proposer.propose_step(context, link, step);
         } else if self.answers.is_empty() && self.window.pending().is_none() {
             // Nothing is left to propose, so no later success would clear the error.
             self.proposer.slot.error = None;
@@ -135,7 +136,7 @@ impl LinkRelay {
     /// size of the answers' timers in bytes.
     fn send_messages(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         named: NamedQueue<'_>,
         (receiver, routes): (Receiver, &Routes),
         pending: u64,
@@ -143,22 +144,22 @@ impl LinkRelay {
         self.forget_settled(named.queue);
         let unsettled: usize = self.answers.values().map(MessageAnswer::size).sum();
         self.has_too_many_answers = pending > named.queue.queue_bytes
-            && round.answer_overflow > ANSWER_OVERFLOW_BYTES
+            && context.answer_overflow > ANSWER_OVERFLOW_BYTES
             && named.queue.backlog() > 0;
         let has_room = unsettled < MAX_UNSETTLED_BYTES && !self.has_too_many_answers;
         let defers = routes.deferring.contains(named.link);
         if routes.has_progress && defers != named.queue.policy.defers_incoming {
-            self.propose_policy(round, named.link, PolicyChange::DeferIncoming(defers));
+            self.propose_policy(context, named.link, PolicyChange::DeferIncoming(defers));
         }
         match receiver {
-            Receiver::Fsm(to) => return self.deliveries.poll(round, named, to, has_room),
+            Receiver::Fsm(to) => return self.deliveries.poll(context, named, to, has_room),
             Receiver::Hook { is_ordered } if named.queue.state == LinkState::Open => {
-                self.requests.refresh(round, named.queue);
-                self.update_window(round, named, routes.has_progress);
-                if has_room && round.drain.is_none() {
+                self.requests.refresh(context, named.queue);
+                self.update_window(context, named, routes.has_progress);
+                if has_room && context.drain.is_none() {
                     let window = self.window.usable();
                     self.requests
-                        .send(round, (named.link, named.queue), window, is_ordered);
+                        .send(context, (named.link, named.queue), window, is_ordered);
                 }
             }
             Receiver::Hook { .. } => {}
@@ -168,35 +169,37 @@ impl LinkRelay {
 
     fn update_window(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         named: NamedQueue<'_>,
         can_resize: bool,
     ) {
         self.window.refresh(named.queue);
-        let awaits_responses = round.drain == Some(Drain::Graceful) && !self.requests.is_idle();
+        let awaits_responses = context.drain == Some(Drain::Graceful) && !self.requests.is_idle();
         let is_busy = awaits_responses || !self.answers.is_empty();
-        match round.drain {
-            None if can_resize => self
-                .window
-                .adjust(round, named.queue.backlog(), &self.requests),
-            Some(_) if can_resize && !is_busy => self.window.close(round, &self.requests),
+        match context.drain {
+            None if can_resize => {
+                self.window
+                    .adjust(context, named.queue.backlog(), &self.requests)
+            }
+            Some(_) if can_resize && !is_busy => self.window.close(context, &self.requests),
             _ => {}
         }
         self.requests.has_fixed_window = !can_resize;
         self.needs_draining = is_busy || self.window.pending().is_some();
         if let Some(change) = self.window.pending().cloned() {
-            self.propose_policy(round, named.link, PolicyChange::Window(change));
+            self.propose_policy(context, named.link, PolicyChange::Window(change));
         }
     }
 
-    /// Proposes ahead of the receipts, which would otherwise always occupy the proposer of a busy link.
-    fn propose_policy(&mut self, round: &mut PollContext<'_>, link: &str, change: PolicyChange) {
+    /// Proposes a policy change. Call this before proposing receipts: only one proposal is in flight per link, so on a
+    /// busy link the change would otherwise never get a turn.
+    fn propose_policy(&mut self, context: &mut PollContext<'_>, link: &str, change: PolicyChange) {
         let entry = LinkEntry::SetPolicy {
             link: link.to_owned(),
             generation: self.generation,
             change,
         };
-        self.proposer.propose_step(round, link, entry);
+        self.proposer.propose_step(context, link, entry);
     }
 
     pub(super) fn has_requests(&self) -> bool {
@@ -212,12 +215,12 @@ impl LinkRelay {
         }
     }
 
-    fn propose_receipts(&mut self, round: &mut PollContext<'_>, link: &str, queue: &Outgoing) {
+    fn propose_receipts(&mut self, context: &mut PollContext<'_>, link: &str, queue: &Outgoing) {
         self.forget_settled(queue);
         if self.answers.is_empty() {
             return;
         }
-        let Some(ticket) = self.proposer.slot.begin(round, link) else {
+        let Some(ticket) = self.proposer.slot.begin(context, link) else {
             return;
         };
         let (mut receipts, mut bytes) = (Vec::new(), 0);
@@ -243,10 +246,10 @@ impl LinkRelay {
         let entry = LinkEntry::Receipts {
             link: link.to_owned(),
             generation: self.generation,
-            term: round.term,
+            term: context.term,
             receipts,
         };
-        round.actions.push(Action::Propose { ticket, entry });
+        context.actions.push(Action::Propose { ticket, entry });
     }
 
     pub(super) fn proposed(&mut self, now: Instant, ticket: &ActionId, result: Result<(), String>) {

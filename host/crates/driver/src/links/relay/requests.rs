@@ -21,7 +21,8 @@ use crate::links::policy::HOOK_WINDOW;
 /// The age at which a message that keeps failing is answered `unknown`.
 pub const HOOK_EXPIRY: Duration = Duration::from_secs(3 * 24 * 3600);
 
-/// The failures under this relay before an old message expires. The message may have aged without any attempt.
+/// The number of failed attempts by this relay before an old message expires. Age alone is not enough, because the
+/// message may never have been attempted.
 const EXPIRY_FAILURES: u32 = 12;
 
 /// The time for which all tries must fail before old messages expire with fewer failures. Otherwise the backlog of a
@@ -48,7 +49,7 @@ pub(super) struct HookRequests {
     retries: u64,
     retry_not_found: Duration,
     is_draining: bool,
-    /// The cluster lacks the feature `progress`.
+    /// Whether the delivery window cannot be resized, because the cluster lacks the feature `progress`.
     pub(super) has_fixed_window: bool,
     /// Retries and first attempts alternate, so that neither kind starves.
     prefers_retry: bool,
@@ -75,8 +76,9 @@ struct RetryState {
 }
 
 impl HookRequests {
-    /// Catches up with the queue. The cost does not grow with the number of failing messages.
-    pub(super) fn refresh(&mut self, round: &PollContext<'_>, queue: &Outgoing) {
+    /// Forgets the settled messages, and picks up manual retries and settings from `queue`. The cost does not grow with
+    /// the number of failing messages.
+    pub(super) fn refresh(&mut self, context: &PollContext<'_>, queue: &Outgoing) {
         let settled = self
             .answered
             .extract_if(.., |number| queue.message(*number).is_none());
@@ -89,11 +91,11 @@ impl HookRequests {
             self.error = None;
         }
         if std::mem::replace(&mut self.retries, queue.retries) != queue.retries {
-            self.retry(round.now);
+            self.retry(context.now);
         }
         self.retry_not_found =
             Duration::from_millis(queue.policy.retry_not_found_ms).min(HOOK_EXPIRY);
-        self.is_draining = round.drain.is_some();
+        self.is_draining = context.drain.is_some();
     }
 
     fn forget(&mut self, number: u64) {
@@ -127,7 +129,7 @@ impl HookRequests {
     /// Starts the requests that are due among the oldest `window` messages.
     pub(super) fn send(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         (link, queue): (&str, &Outgoing),
         window: usize,
         is_ordered: bool,
@@ -136,10 +138,10 @@ impl HookRequests {
         if window < self.tries.len().max(1) {
             return;
         }
-        while self.running.len() < self.throttle.limit(round) {
+        while self.running.len() < self.throttle.limit(context) {
             let next = match is_ordered {
-                true => self.next_in_order(round, queue),
-                false => self.next_unordered(round, queue, window),
+                true => self.next_in_order(context, queue),
+                false => self.next_unordered(context, queue, window),
             };
             let Some(number) = next else { break };
             let Some(message) = queue.message(number).map(Arc::clone) else {
@@ -147,25 +149,25 @@ impl HookRequests {
                 continue;
             };
             self.schedule(number, None);
-            let age = Duration::from_nanos(round.time.saturating_sub(message.time));
+            let age = Duration::from_nanos(context.time.saturating_sub(message.time));
             self.tries.entry(number).or_default().is_old = age >= HOOK_EXPIRY;
-            let ticket = round.ticket(link);
+            let ticket = context.ticket(link);
             self.running.insert(ticket.serial, number);
-            round.actions.push(Action::Request { ticket, message });
+            context.actions.push(Action::Request { ticket, message });
         }
     }
 
     /// Returns the oldest message if it is due. An ordered hook waits for each receipt, or the next leader would resend
     /// an earlier message.
-    fn next_in_order(&self, round: &mut PollContext<'_>, queue: &Outgoing) -> Option<u64> {
+    fn next_in_order(&self, context: &mut PollContext<'_>, queue: &Outgoing) -> Option<u64> {
         let (number, _) = queue.messages(0).next()?;
-        let is_due = |tries: &RetryState| tries.retry_at.is_some_and(|at| round.has_reached(at));
+        let is_due = |tries: &RetryState| tries.retry_at.is_some_and(|at| context.has_reached(at));
         self.tries.get(&number).is_none_or(is_due).then_some(number)
     }
 
     fn next_unordered(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         queue: &Outgoing,
         window: usize,
     ) -> Option<u64> {
@@ -175,9 +177,10 @@ impl HookRequests {
         let due = self
             .waiting
             .first()
-            .filter(|(at, _)| round.has_reached(*at));
+            .filter(|(at, _)| context.has_reached(*at));
         let retry = due.map(|(_, number)| *number);
-        // Without responses, a few messages on which the server hangs would occupy all requests.
+        // Prefer new messages while the server is not responding. Otherwise, retries of a few messages that hang the
+        // server would occupy all request slots.
         let next = match self.prefers_retry && !self.throttle.is_silent {
             true => retry.or(first)?,
             false => first.or(retry)?,

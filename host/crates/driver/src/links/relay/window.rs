@@ -1,4 +1,4 @@
-//! Resizes a hook's window: the oldest messages of its queue, which alone may be attempted.
+//! Resizes a hook's *window*: the number of oldest queued messages that the relay may try to deliver.
 //!
 //! A new term marks the window's messages as in doubt. The window therefore grows in the log before the relay uses
 //! the added space, and the relay gives space up before the window shrinks in the log.
@@ -30,7 +30,7 @@ pub(super) struct Window {
     /// The newest version in the log, and its size.
     version: u64,
     size: usize,
-    /// [`HookRequests::decided`] as last seen, and the enlargements since that count changed.
+    /// The last seen value of [`HookRequests::decided`]. `growths` counts the enlargements since it changed.
     decided: u64,
     growths: u32,
     grow_at: Instant,
@@ -44,7 +44,7 @@ impl Window {
         self.pending.take_if(|change| change.version < self.version);
     }
 
-    /// The size that holds whether or not the pending change is applied.
+    /// Returns the window size that is safe to use whether or not the pending change is applied.
     pub(super) fn usable(&self) -> usize {
         self.pending
             .as_ref()
@@ -55,24 +55,25 @@ impl Window {
         self.pending.as_ref()
     }
 
-    /// Empties the window, so that the next term doubts only the messages that may have arrived.
-    pub(super) fn close(&mut self, round: &PollContext<'_>, requests: &HookRequests) {
+    /// Shrinks the window to zero, so that the next leader treats only the messages that may have arrived as in doubt.
+    pub(super) fn close(&mut self, context: &PollContext<'_>, requests: &HookRequests) {
         if self.pending.is_none() && self.size > 0 {
-            // One message beyond the limit makes the queue doubt all older messages too.
+            // Listing one more than `MAX_DOUBTFUL` is enough, because the queue then marks all older messages as in
+            // doubt.
             let newest = requests.doubtful().into_iter().rev().take(MAX_DOUBTFUL + 1);
-            self.resize(round, 0, newest.collect());
+            self.resize(context, 0, newest.collect());
         }
     }
 
     /// Reopens the window, extends it past failing messages, or shrinks it once they are gone.
     pub(super) fn adjust(
         &mut self,
-        round: &mut PollContext<'_>,
+        context: &mut PollContext<'_>,
         backlog: usize,
         requests: &HookRequests,
     ) {
         if std::mem::replace(&mut self.decided, requests.decided) != requests.decided {
-            (self.growths, self.grow_at) = (0, round.now);
+            (self.growths, self.grow_at) = (0, context.now);
         }
         if self.pending.is_some() {
             return;
@@ -80,21 +81,21 @@ impl Window {
         let is_blocked = requests.failing() + MIN_FREE > self.size && backlog > self.size;
         let is_oversized = self.size > HOOK_WINDOW && requests.attempted() <= HOOK_WINDOW / 2;
         if is_oversized || (self.size == 0 && backlog > 0) {
-            self.resize(round, requests.attempted().max(HOOK_WINDOW), Vec::new());
-        } else if is_blocked && !requests.is_unreachable && round.has_reached(self.grow_at) {
+            self.resize(context, requests.attempted().max(HOOK_WINDOW), Vec::new());
+        } else if is_blocked && !requests.is_unreachable && context.has_reached(self.grow_at) {
             self.growths = self.growths.saturating_add(1);
-            self.grow_at = round.now + backoff(self.growths, GROWTH_DELAYS);
-            self.resize(round, self.size + HOOK_WINDOW, Vec::new());
+            self.grow_at = context.now + backoff(self.growths, GROWTH_DELAYS);
+            self.resize(context, self.size + HOOK_WINDOW, Vec::new());
         }
     }
 
-    fn resize(&mut self, round: &PollContext<'_>, size: usize, doubtful: Vec<u64>) {
+    fn resize(&mut self, context: &PollContext<'_>, size: usize, doubtful: Vec<u64>) {
         debug_assert!(
             self.pending.is_none(),
             "at most one window change may be pending"
         );
         self.pending = Some(WindowChange {
-            term: round.term,
+            term: context.term,
             version: self.version,
             size,
             doubtful,

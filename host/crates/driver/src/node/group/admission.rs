@@ -23,8 +23,8 @@ pub(super) fn host_entry_refusal(
 ) -> Option<NotApplied> {
     // These entries free disk space.
     let frees_space = matches!(entry, Body::Checkpoint | Body::Retire);
-    // An fsm can be removed only after its links have ended. Unlike the two above, these entries need a running
-    // worker.
+    // Closing links is a prerequisite for removing an fsm. Unlike checkpoints and removals, it is refused while the
+    // worker is stalled.
     let ends_link = matches!(
         entry,
         Body::Link(
@@ -38,7 +38,7 @@ pub(super) fn host_entry_refusal(
     // A frozen or sealed fsm must be able to finish its operation on a nearly full disk.
     let finishes_operation =
         matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
-    let full = match replica.health.availability {
+    let resource_refusal = match replica.health.availability {
         _ if frees_space => None,
         Availability::NoRoom if finishes_operation => None,
         Availability::NoRoom | Availability::Starved => replica.refusal(),
@@ -46,15 +46,18 @@ pub(super) fn host_entry_refusal(
             .disk_space_refusal(replica, turn)
             .filter(|_| !ends_link && !deletes_tables && !finishes_operation),
     };
-    // A quarantine ends with the other replicas' checkpoint or the fsm's removal. Neither may wait for a new
-    // leader.
+    // A quarantined leader may still propose the entries that end its quarantine: an automatic checkpoint, which gives
+    // it another replica's snapshot to fetch, and the fsm's removal.
     let ends_quarantine = frees_space && (!has_waiter || *entry == Body::Retire);
     let is_exempt = ends_quarantine && replica.health.availability == Availability::Quarantined;
     // With no other replica to heal it, a halted fsm can only be removed and restored.
     let is_exempt = is_exempt
         || (*entry == Body::Retire && replica.health.availability == Availability::Halted);
-    let refusal = replica.unavailable().filter(|_| !is_exempt).or(full);
-    // `Transferring` makes the client retry shortly.
-    let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);
-    refusal.or(too_early)
+    let refusal = replica
+        .unavailable()
+        .filter(|_| !is_exempt)
+        .or(resource_refusal);
+    // Propose nothing until the node has verified its clock. `Transferring` makes the client retry shortly.
+    let clock_refusal = turn.shared.is_comparing.then_some(NotApplied::Transferring);
+    refusal.or(clock_refusal)
 }

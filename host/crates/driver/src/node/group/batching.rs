@@ -31,7 +31,7 @@ pub(super) struct Batching {
     waiting: Option<(Instant, Instant)>,
     /// The arrival time of the last command.
     last_arrival: Instant,
-    /// When the last entry was applied and how long it took, if it was a burst's.
+    /// When the last entry was applied, and its latency. `None` unless it had at least `BATCH_THRESHOLD` proposals.
     last_burst: Option<(Instant, Duration)>,
 }
 
@@ -66,9 +66,9 @@ impl Batching {
         let until = match self.last_burst {
             _ if queue.fills_an_entry(config) => now,
             _ if self.commands >= BATCH_THRESHOLD => latest,
-            Some((applied, took)) => latest
-                .min(applied + took * MAX_WAIT_FACTOR)
-                .min(self.last_arrival.max(applied) + took / 2),
+            Some((applied, latency)) => latest
+                .min(applied + latency * MAX_WAIT_FACTOR)
+                .min(self.last_arrival.max(applied) + latency / 2),
             None => now,
         };
         self.waiting = (now < until).then_some((since, until));

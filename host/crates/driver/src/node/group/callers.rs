@@ -1,4 +1,5 @@
-//! Whether the names of callers go into the log. They are left out only where the plugin is known to ignore them.
+//! Decides whether log entries record who sent each command. Callers are omitted only if the plugin is known to ignore
+//! them.
 
 use coracle_proto::Index;
 

@@ -28,12 +28,12 @@ struct CatchUp {
 impl CatchUps {
     /// Returns the snapshot to send: the one that `follower` has partly received, or else `newest`.
     pub(super) fn begin(&mut self, follower: ReplicaId, newest: SnapshotRef) -> SnapshotRef {
-        if let Some(begun) = self
+        if let Some(in_transfer) = self
             .0
             .get(&follower)
             .and_then(|catch_up| catch_up.snapshot.clone())
         {
-            return begun;
+            return in_transfer;
         }
         let catch_up = CatchUp {
             last_index: newest.last.index,
@@ -66,8 +66,10 @@ impl CatchUps {
         self.0.values().flat_map(|catch_up| &catch_up.snapshot)
     }
 
-    /// Returns the floor that the followers allow, between `lowest` and `usual`. Forgets followers that are not in
-    /// `peers`, have caught up, or need entries below `lowest`.
+    /// Returns the index up to which the log may be compacted without stranding a follower. `usual` is that index
+    /// without lagging followers, and `lowest` is the limit of the extra retention.
+    ///
+    /// Forgets followers that are not in `peers`, have caught up, or need entries below `lowest`.
     pub(super) fn floor(&mut self, peers: &[PeerStatus], lowest: Index, usual: Index) -> Index {
         self.0.retain(|follower, CatchUp { last_index, .. }| {
             let Some(peer) = peers.iter().find(|peer| peer.id == *follower) else {
@@ -83,7 +85,7 @@ impl CatchUps {
             .fold(usual, Index::min)
     }
 
-    /// Whether the log has to be kept for one of these `peers`, which lacks a part of the `newest` snapshot.
+    /// Returns true if a tracked follower among `peers` has not reached `newest`, the index of the newest snapshot.
     pub(super) fn holds_log(&self, peers: &[PeerStatus], newest: Index) -> bool {
         let mut behind = peers.iter().filter(|peer| peer.matched < newest);
         behind.any(|peer| self.0.contains_key(&peer.id))

@@ -16,7 +16,7 @@ use crate::task::{Answer, NotApplied, UnknownReason, WaiterId};
 /// The number of election timeouts to wait for the result of a change after losing leadership.
 const RESULT_TIMEOUTS: u32 = 4;
 
-/// Changes that were appended, and transfers that were begun.
+/// The clients that wait for an appended entry to commit, or for a leadership transfer to end.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     waiting: BTreeMap<(Index, Term), WaiterId>,
@@ -48,7 +48,8 @@ impl Changes {
         };
     }
 
-    fn committed(&mut self, through: Index) -> Vec<(LogId, WaiterId)> {
+    /// Removes and returns the waiters whose entry index is at most `through`.
+    fn take_committed(&mut self, through: Index) -> Vec<(LogId, WaiterId)> {
         let mut done = Vec::new();
         while let Some(first) = self.waiting.first_entry()
             && first.key().0 <= through
@@ -101,13 +102,13 @@ impl Changes {
         outcome: TransferOutcome,
     ) {
         if let Some(waiter) = self.transfers.remove(&id) {
-            turn.answer(waiter, transferred(outcome));
+            turn.answer(waiter, transfer_answer(outcome));
         }
     }
 
     /// Answers the waiters whose entry, or its replacement, is committed.
     pub(super) fn settle(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
-        for (position, waiter) in self.committed(replica.indexes.commit()) {
+        for (position, waiter) in self.take_committed(replica.indexes.commit()) {
             let answer = match replica.raft.term_at(position.index) {
                 Some(term) if term == position.term => Answer::Changed {
                     index: position.index,
@@ -195,7 +196,7 @@ impl Group {
     }
 }
 
-fn transferred(outcome: TransferOutcome) -> Answer {
+fn transfer_answer(outcome: TransferOutcome) -> Answer {
     let refusal = match outcome {
         TransferOutcome::Done { leader } => return Answer::Transferred { leader },
         TransferOutcome::Unknown => {

@@ -1,4 +1,4 @@
-//! When a leader proposes a checkpoint.
+//! Decides when a leader proposes a checkpoint.
 
 use coracle_proto::Index;
 

@@ -1,4 +1,4 @@
-//! When a leader proposes the entry that creates the state machine.
+//! Decides when a leader proposes the entry that creates the state machine.
 //!
 //! A *worker* applies one group's committed entries to its state machine.
 
@@ -17,7 +17,7 @@ impl Creation {
     /// Creates the initial state. Only the machine of group 0 is known in advance.
     pub(super) fn new(group: GroupId) -> Self {
         Self {
-            spec: (group == GroupId::SYSTEM).then(native),
+            spec: (group == GroupId::SYSTEM).then(directory_spec),
             is_missing: false,
             proposed: None,
         }
@@ -62,7 +62,7 @@ impl Creation {
     }
 }
 
-fn native() -> MachineSpec {
+fn directory_spec() -> MachineSpec {
     MachineSpec {
         plugin: MachineSpec::NATIVE,
         config: Vec::new(),

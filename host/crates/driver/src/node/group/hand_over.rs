@@ -19,7 +19,8 @@ use super::{Group, Turn};
 use crate::Unfit;
 use crate::task::NotApplied;
 
-/// The election timeouts per voter within which leadership returns if no replica can serve. A transfer may time out.
+/// If leadership returns within this many election timeouts per voter, all voters are assumed to be stalled. The value
+/// allows for transfers that time out.
 const RETURN_TIMEOUTS: u32 = 2;
 
 /// The initial backoff after leadership has returned, in election timeouts.
@@ -37,7 +38,7 @@ pub(in crate::node) struct HandOver {
     in_flight: Option<TransferId>,
     due: Option<Instant>,
     /// The target of the last transfer.
-    last: Option<NodeId>,
+    last_target: Option<NodeId>,
     /// The time of the last successful transfer.
     done: Option<Instant>,
     /// The backoff used when leadership last returned.
@@ -57,7 +58,8 @@ impl HandOver {
         (self.next_unfit_backoff, self.unfit_backoff_until) = Default::default();
     }
 
-    /// Records the election of a replica that should not lead. The first return may be chance, and adds no backoff.
+    /// Records the election of a replica that should not lead. Leadership may return once by chance, so the backoff
+    /// starts with the second return.
     pub(super) fn on_elected(&mut self, now: Instant, timeout: Duration) {
         let longest = timeout * UNFIT_TIMEOUTS;
         if self.done.is_some_and(|at| now.since(at) < longest) {
@@ -107,9 +109,10 @@ impl HandOver {
             self.due = Some(done.map_or(earliest, |at| earliest.max(at + timeout)));
             return;
         }
-        let soon = timeout * RETURN_TIMEOUTS * replica.raft.configuration().voters.len() as u32;
-        let is_back = done.is_some_and(|at| turn.now.since(at) < soon);
-        if !is_back {
+        let return_window =
+            timeout * RETURN_TIMEOUTS * replica.raft.configuration().voters.len() as u32;
+        let has_returned = done.is_some_and(|at| turn.now.since(at) < return_window);
+        if !has_returned {
             self.due = Some(turn.now);
             return;
         }
@@ -153,7 +156,7 @@ impl HandOver {
         {
             let id = TransferId(turn.shared.next_id());
             self.in_flight = Some(id);
-            self.last = Some(to);
+            self.last_target = Some(to);
             if turn.shared.fitness.is_unfit() {
                 // A transfer blocks proposals. If it fails, leave time for entries that free disk space.
                 self.due = Some(turn.now + timeout * 2);
@@ -166,13 +169,16 @@ impl HandOver {
     /// Returns the next voter, in round-robin order, that can lead and is connected and willing.
     fn next_target(&self, replica: &Replica, turn: &Turn<'_>) -> Option<NodeId> {
         let configuration = replica.raft.configuration();
-        let able = configuration.voters.difference(&configuration.witnesses);
-        let others = able
+        let full_voters = configuration.voters.difference(&configuration.witnesses);
+        let others = full_voters
             .map(|replica| replica.node)
             .filter(|node| *node != replica.id.node && !turn.shared.down.contains(node))
             .filter(|node| !turn.shared.fitness.unwilling.contains(node));
-        let last = self.last.unwrap_or(replica.id.node);
-        others.clone().find(|node| *node > last).or(others.min())
+        let last_target = self.last_target.unwrap_or(replica.id.node);
+        others
+            .clone()
+            .find(|node| *node > last_target)
+            .or(others.min())
     }
 
     /// Records the end of transfer `id`, if this module started it.

@@ -46,7 +46,7 @@ impl Indexes {
         }
     }
 
-    /// Starts from what an earlier run of this node has left in the log.
+    /// Restores the indexes from the log after a restart.
     pub(super) fn recovered(found: &RecoveredGroup) -> Self {
         let snapshot = found
             .floor
@@ -93,7 +93,7 @@ impl Indexes {
         self.last.saturating_sub(self.applied)
     }
 
-    /// Ends the log at a new entry or snapshot, which replaces all from its index on.
+    /// Records a new last entry or snapshot at `index`, which replaces any entries from that index on.
     pub(super) fn set_last(&mut self, index: Index) {
         debug_assert!(
             index > self.announced,
@@ -118,7 +118,7 @@ impl Indexes {
         self.raise_commit(index);
     }
 
-    /// Returns true if this replica's worker can have applied so much by now.
+    /// Returns true if `index` is a plausible applied index: committed, and not below the current one.
     pub(super) fn may_be_applied(&self, index: Index) -> bool {
         (self.applied..=self.commit).contains(&index)
     }
@@ -132,7 +132,7 @@ impl Indexes {
         self.applied = index;
     }
 
-    /// Returns the applied hint to write, if `every` entries were applied since the last one.
+    /// Returns the applied index to record in the log as a hint for restarts, once per `every` applied entries.
     pub(super) fn take_hint(&mut self, every: u64) -> Option<Index> {
         if self.applied < self.hinted.saturating_add(every) {
             return None;

@@ -8,7 +8,7 @@ use crate::RecoveredGroup;
 /// The kind of a replica, which never changes. To change kind, a node is removed and added as a new replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaKind {
-    /// Not known yet: it was added later, and its log has not reached the entry that added it.
+    /// The replica joined an existing group, and has not yet received the entry that added it.
     Unknown,
     /// Runs the state machine.
     Full,
@@ -63,7 +63,7 @@ impl RecoveredGroup {
 }
 
 impl Group {
-    /// Asks whichever of these voters leads to settle whether this replica is a member.
+    /// Asks `voters` whether this replica is still a member. Only the leader among them acts on the request.
     pub(in crate::node) fn inquire(&mut self, turn: &mut Turn<'_>, voters: Vec<ReplicaId>) {
         for voter in voters {
             let inquiry = Envelope::membership_inquiry(self.replica.group, self.replica.id, voter);

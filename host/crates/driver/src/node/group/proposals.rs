@@ -90,11 +90,11 @@ impl Proposals {
             });
         }
         let needs_disk_space = |body: &Bytes| DirectoryCommand::needs_disk_space(body);
-        let short = hand_over.disk_space_refusal(replica, turn);
-        let short = short.filter(|_| {
+        let disk_refusal = hand_over.disk_space_refusal(replica, turn);
+        let disk_refusal = disk_refusal.filter(|_| {
             replica.group != GroupId::SYSTEM || proposal.bodies().iter().any(needs_disk_space)
         });
-        if let Some(refusal) = short.or_else(|| replica.refusal()) {
+        if let Some(refusal) = disk_refusal.or_else(|| replica.refusal()) {
             return Err(refusal);
         }
         self.batching.on_arrival(turn.now);
@@ -238,7 +238,8 @@ impl Proposals {
         Some((entry, time))
     }
 
-    /// Returns a refusal if the term has changed, or a conflicting entry was appended, since `seen`.
+    /// Returns a refusal if the term has changed, or a conflicting entry was appended, since the log position `seen` on
+    /// which the caller based `entry`.
     pub(super) fn revision_refusal(
         &self,
         replica: &Replica,
@@ -246,7 +247,7 @@ impl Proposals {
         seen: LogId,
     ) -> Option<NotApplied> {
         let last_conflict = match entry {
-            // The commit of a restore returns to the time of its preparation, which would undo the rewind.
+            // Committing a restore resets the fsm's time to when the restore was prepared, which would undo the rewind.
             Body::Rewind => self.last_operation,
             _ => self.last_abort,
         };

@@ -100,9 +100,10 @@ impl Group {
         }
     }
 
-    /// Proposes an entry that was decided on the state at `seen`, a read point of this leader.
+    /// Proposes `entry`, which the caller chose after reading the state at the log position `seen`.
     ///
-    /// Only the leader appends within its term, so no conflicting entry can lie between `seen` and the entry.
+    /// Refuses if a conflicting entry was appended since. Only the leader appends within its term, so it knows them
+    /// all.
     pub(in crate::node) fn propose_revision(
         &mut self,
         turn: &mut Turn<'_>,
@@ -133,14 +134,14 @@ impl Group {
             waiter.inspect(|waiter| turn.refuse(*waiter, refusal));
             return None;
         }
-        // These call methods, like the commands of clients.
-        let calls = matches!(
+        // These entries run plugin code, so like client commands they need a valid timestamp.
+        let calls_plugin = matches!(
             entry,
             Body::Commands(_)
                 | Body::Link(LinkEntry::Receipts { .. })
                 | Body::Migration(MigrationEntry::Step { .. })
         );
-        if calls && self.proposals.timestamp(&self.replica, turn).is_none() {
+        if calls_plugin && self.proposals.timestamp(&self.replica, turn).is_none() {
             self.proposals
                 .refuse_for_clock(turn, waiter.into_iter().collect());
             return None;

@@ -28,7 +28,8 @@ impl Group {
         if forced.source != self.replica.id || configuration != self.replica.configuration_index() {
             return;
         }
-        // The source of an earlier recovery was lost too. The worker applies nothing more from the current log.
+        // This replica was a learner in an earlier recovery, whose source was lost too. Its worker is already at that
+        // recovery's raised index and would never apply entries appended here, so install that snapshot first.
         if self.install_raised(turn) {
             return;
         }
@@ -53,7 +54,8 @@ impl Group {
         self.campaign(turn);
     }
 
-    /// The worker has saved its state at the raised index. A learner waits for the leader's snapshot instead.
+    /// Handles the snapshot that the worker saved after a recovery raised the log index. The sole voter installs it at
+    /// once, whereas a learner waits for the leader's snapshot.
     pub(super) fn on_index_raised(&mut self, turn: &mut Turn<'_>, snapshot: SnapshotRef) {
         self.raised = Some(Box::new(snapshot));
         if self

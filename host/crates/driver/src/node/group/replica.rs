@@ -93,7 +93,8 @@ impl Replica {
         !self.health.is_stopped() && self.leader == Some(self.id)
     }
 
-    /// Whether a message for another replica of this node proves that this one is dead.
+    /// Returns true if `envelope`, addressed to another replica of the group on this node, proves this replica
+    /// obsolete.
     pub(in crate::node) fn gives_way_to(&self, envelope: &Envelope) -> bool {
         self.raft.gives_way_to(envelope)
     }
@@ -116,7 +117,8 @@ impl Replica {
         self.kind != ReplicaKind::Full
     }
 
-    /// Stores what a replica needs to recognize its successor, as long as its log lacks its own addition.
+    /// Persists the latest term in which this replica was known to be a member. Until its log contains the entry that
+    /// added it, the replica needs that term to tell whether a newer replica supersedes it.
     pub(in crate::node) fn store_known_in(&mut self, turn: &mut Turn<'_>) {
         if turn.shared.stores_known_in
             && let Some(term) = self.raft.known_in_to_store()
@@ -135,7 +137,7 @@ impl Replica {
             && committed.members().iter().all(|member| member.node != node)
     }
 
-    /// Learns what kind of replica this is, once the log says it.
+    /// Sets the replica's kind, if still unknown, once the log has a configuration that includes it.
     pub(super) fn learn_kind(&mut self, turn: &mut Turn<'_>) {
         if self.kind == ReplicaKind::Unknown
             && let Some(configuration) = self.raft.configuration_at(self.indexes.last())

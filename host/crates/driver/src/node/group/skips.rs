@@ -41,12 +41,12 @@ pub(in crate::node) enum Proposer {
 }
 
 impl Skips {
-    /// When the next lease ends.
+    /// Returns the time at which the next hold for another replica's skip expires.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.leases.values().min().copied()
     }
 
-    /// Whether a skip of this replica's own may still be committed.
+    /// Returns true if a skip that this replica initiated may still be committed.
     pub(super) fn is_in_flight(&self) -> bool {
         let is_requested = self.requested.values().any(|(_, by)| *by == Proposer::This);
         is_requested || !self.proposed.is_empty()

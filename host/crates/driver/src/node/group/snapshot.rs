@@ -31,13 +31,13 @@ pub(in crate::node) struct Snapshotting {
     /// The last requested floor, which may not be durable yet.
     floor: Index,
     /// The first entry that is kept for a rollback.
-    kept: Option<Index>,
+    retain_from: Option<Index>,
     catch_ups: CatchUps,
     pub(super) tail: Tail,
     /// The size of the tables, with which the retained log grows.
     row_bytes: u64,
-    /// The floor is lower than it would be without the followers that catch up.
-    is_held: bool,
+    /// Whether extra log entries are being retained for followers that are catching up.
+    retains_for_followers: bool,
     /// A received snapshot that the core has not accepted yet.
     arrived: Option<SnapshotRef>,
     /// The installed snapshots whose floor write is in flight.
@@ -108,14 +108,14 @@ impl Snapshotting {
     /// Compacts the log that was retained for followers, once they no longer need it or disk space is low. This cannot
     /// wait for the next checkpoint, which never comes if the fsm is idle or the disk is full.
     pub(super) fn release_log(&mut self, replica: &mut Replica, turn: &mut Turn<'_>) {
-        let Some(newest) = self.newest().filter(|_| self.is_held) else {
+        let Some(newest) = self.newest().filter(|_| self.retains_for_followers) else {
             return;
         };
         let peers = replica.raft.status().peers;
         let is_needed = self.catch_ups.holds_log(&peers, newest.last.index);
         if !is_needed || turn.shared.fitness.has(crate::Unfit::Disk) {
-            self.is_held = false;
-            self.retain_log_from(replica, turn, self.kept);
+            self.retains_for_followers = false;
+            self.retain_log_from(replica, turn, self.retain_from);
         }
     }
 
@@ -129,8 +129,8 @@ impl Snapshotting {
         let newest = self.newest.as_ref();
         let newest = newest.map_or(0, |newest| newest.last.index);
         // A checkpoint beyond the commit index comes from an earlier replica's worker.
-        let foreign = snapshot.last.index > replica.indexes.commit();
-        if foreign || snapshot.last.index <= newest.max(self.floor) {
+        let is_from_old_replica = snapshot.last.index > replica.indexes.commit();
+        if is_from_old_replica || snapshot.last.index <= newest.max(self.floor) {
             self.retain_files(replica, turn);
             return;
         }
@@ -155,12 +155,12 @@ impl Snapshotting {
         turn: &mut Turn<'_>,
         from: Option<Index>,
     ) {
-        self.kept = from;
-        let (present, is_full) = (self.floor, replica.kind == ReplicaKind::Full);
+        self.retain_from = from;
+        let (current_floor, is_full) = (self.floor, replica.kind == ReplicaKind::Full);
         let above = self.newest.clone();
-        let above = above.filter(|snapshot| is_full && snapshot.last.index > present);
+        let above = above.filter(|snapshot| is_full && snapshot.last.index > current_floor);
         let higher = above.and_then(|snapshot| self.floor_below(replica, turn, snapshot));
-        if let Some(higher) = higher.filter(|floor| floor.last.index > present) {
+        if let Some(higher) = higher.filter(|floor| floor.last.index > current_floor) {
             self.compact(replica, turn, higher);
         }
     }
@@ -198,16 +198,16 @@ impl Snapshotting {
             return;
         }
         let last = snapshot.last;
-        // A leader's snapshot has overtaken this one. That raises the floor immediately, but `newest` only once
-        // durable.
+        // A newer snapshot from the leader has arrived meanwhile. Compare with the floor, which rises immediately,
+        // because `newest` changes only once that snapshot is durable.
         if last.index < self.floor {
             self.retain_files(replica, turn);
             return;
         }
         let newest = self.newest.clone();
-        let same = newest.as_ref().is_some_and(|newest| newest.last == last);
+        let is_same_entry = newest.as_ref().is_some_and(|newest| newest.last == last);
         // Image files for the same entry can differ between replicas.
-        let is_other_file = same
+        let is_other_file = is_same_entry
             && newest
                 .as_ref()
                 .is_some_and(|newest| newest.digest != snapshot.digest);
@@ -215,10 +215,11 @@ impl Snapshotting {
         // A snapshot can arrive before its last entry is known to be committed. The log must not be compacted that far
         // yet, so leave it to the next attempt.
         let committed = last.index <= replica.indexes.announced();
-        let fits = newer && committed && replica.raft.term_at(last.index) == Some(last.term);
-        // The snapshot includes the entry being skipped, and this may be the last replica that has not applied it.
-        let fits = fits && !skips.is_in_flight();
-        if !same && !fits {
+        let can_install = newer && committed && replica.raft.term_at(last.index) == Some(last.term);
+        // Reject the snapshot during a skip. It includes the entry being skipped, and this may be the last replica that
+        // has not applied that entry.
+        let can_install = can_install && !skips.is_in_flight();
+        if !is_same_entry && !can_install {
             self.retain_files(replica, turn);
             return;
         }
@@ -234,6 +235,8 @@ impl Snapshotting {
         turn.task(replica.group, Task::Install { snapshot });
     }
 
+    /// Chooses how far to compact the log below `snapshot`. Retains extra entries for lagging followers and for a
+    /// rollback, unless disk space is low.
     fn floor_below(
         &mut self,
         replica: &Replica,
@@ -241,8 +244,8 @@ impl Snapshotting {
         snapshot: SnapshotRef,
     ) -> Option<Floor> {
         let covered = snapshot.last.index;
-        let is_short = turn.shared.fitness.has(crate::Unfit::Disk);
-        let (entries, bytes) = match is_short {
+        let is_disk_low = turn.shared.fitness.has(crate::Unfit::Disk);
+        let (entries, bytes) = match is_disk_low {
             true => (0, 0),
             false => retained(turn.config, self.row_bytes),
         };
@@ -254,16 +257,16 @@ impl Snapshotting {
             config.max_catch_up_bytes,
         );
         let mut peers = replica.raft.status().peers;
-        peers.retain(|_| !is_short);
+        peers.retain(|_| !is_disk_low);
         let index = self.catch_ups.floor(&peers, lowest, usual);
         debug_assert!(
             index <= usual,
             "lagging followers can only extend the retained log"
         );
-        self.is_held = index < usual;
-        let kept = self.kept;
-        let kept = kept.filter(|from| !is_short && *from > self.floor);
-        let index = kept.map_or(index, |from| index.min(from - 1));
+        self.retains_for_followers = index < usual;
+        let retain_from = self.retain_from;
+        let retain_from = retain_from.filter(|from| !is_disk_low && *from > self.floor);
+        let index = retain_from.map_or(index, |from| index.min(from - 1));
         let index = index.clamp(self.floor, covered);
         let term = replica.raft.term_at(index)?;
         let configuration = replica.raft.configuration_at(index)?.clone();

@@ -81,26 +81,29 @@ impl TimerScheduler {
         left.is_zero()
     }
 
-    /// Returns the minimum step, in nanoseconds, with which a chained timer keeps its order in a round stamped `time`.
+    /// Returns the minimum step, in nanoseconds, for an entry with the timestamp `time`.
     ///
-    /// The step is the lag that timers have accumulated by setting one another. A timer that can catch up reduces the
-    /// lag within one of its steps, so only timers that never would are moved after the others.
+    /// When one timer sets another that is already overdue, the *step* is the difference between their due times. A
+    /// chain of tiny steps never catches up with the clock, and would starve other timers. Timers with less than the
+    /// minimum step therefore fire after the others. The minimum is the accumulated lag beyond `TOLERATED_LAG`, so
+    /// chains that do catch up keep their order.
     pub(super) fn least_step(&self, now: Instant, time: u64) -> u64 {
         let lag = self.lag_at(now, time);
         lag.saturating_sub(TOLERATED_LAG).as_nanos() as u64
     }
 
+    /// Returns the accumulated lag: the time spent firing chained timers, minus how far their due times have advanced.
     fn lag_at(&self, now: Instant, time: u64) -> Duration {
         let due = self.due.unwrap_or(time);
-        let lag = self.last_round.map(|(then, before)| {
+        let lag = self.last_round.map(|(then, previous_due)| {
             let took = now.since(then).min(TOLERATED_LAG);
-            let lost = self.lag
+            let accumulated = self.lag
                 + if self.has_chained {
                     took
                 } else {
                     Duration::ZERO
                 };
-            lost.saturating_sub(Duration::from_nanos(due.saturating_sub(before)))
+            accumulated.saturating_sub(Duration::from_nanos(due.saturating_sub(previous_due)))
         });
         let late = Duration::from_nanos(time.saturating_sub(due));
         lag.unwrap_or_default().min(late)

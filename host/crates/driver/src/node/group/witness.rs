@@ -37,7 +37,7 @@ impl Replica {
     fn bare_floor_at(&self, index: Index) -> Option<Floor> {
         let term = self.raft.term_at(index)?;
         let configuration = self.raft.configuration_at(index)?.clone();
-        Some(bare(LogId { term, index }, configuration))
+        Some(floor_without_snapshot(LogId { term, index }, configuration))
     }
 }
 
@@ -52,7 +52,7 @@ impl Group {
     ) {
         self.replica.set_kind(turn, ReplicaKind::Witness);
         self.reset_log(meta.last.index);
-        let floor = bare(meta.last, meta.configuration.clone());
+        let floor = floor_without_snapshot(meta.last, meta.configuration.clone());
         let kind = WriteKind::Install { hard_state, floor };
         self.replica.write(turn, Some(id), kind);
         self.snapshots.installing_bare(id, meta.clone());
@@ -69,7 +69,7 @@ impl Group {
     }
 }
 
-fn bare(last: LogId, configuration: Configuration) -> Floor {
+fn floor_without_snapshot(last: LogId, configuration: Configuration) -> Floor {
     Floor {
         last,
         configuration,

@@ -1,6 +1,7 @@
-//! A leader can delay commands, timers and automatic checkpoints while a rollback replays the end of the log.
+//! Lets a leader delay commands, timers and automatic checkpoints while a rollback replays the end of the log.
 //!
-//! The pause is not replicated, and safety does not depend on it: the rollback fails if any entry has overtaken it.
+//! The pause is not replicated, and safety does not depend on it: the rollback fails if any entry was appended after
+//! the last one that it replayed.
 
 use std::time::Duration;
 

@@ -94,15 +94,15 @@ impl Round<'_> {
         all
     }
 
-    /// What keeps an fsm from moving for this reason, whatever the destination.
+    /// Returns the obstacle, if any, that prevents `group` from moving for `reason` to any destination.
     pub(super) fn restriction(&self, group: GroupId, reason: MoveReason) -> Option<Obstacle> {
         if reason.is_urgent() {
             return None;
         }
-        let is_relief = reason == MoveReason::Full;
+        let frees_full_node = reason == MoveReason::Full;
         let mut stuck = self.observations.stuck_replicas(group);
         if let Some(node) =
-            stuck.find(|node| !(is_relief && self.capacities.is_short(*node, group)))
+            stuck.find(|node| !(frees_full_node && self.capacities.is_short(*node, group)))
         {
             return Some(Obstacle::StuckReplica(node));
         }
@@ -110,17 +110,18 @@ impl Round<'_> {
             .directory
             .histories
             .get(group)
-            .filter(|history| !is_relief && history.keeps_a_state())?;
+            .filter(|history| !frees_full_node && history.keeps_a_state())?;
         if history.pending.is_some() {
             return Some(Obstacle::Upgrade);
         }
-        let is_older =
+        // A node that is up but reports no capacity runs a release that cannot copy rollback data.
+        let runs_older_release =
             |node: &NodeId| self.hosts.get(*node).is_up && !self.capacities.is_known(*node);
         self.directory
             .members
             .nodes
             .keys()
-            .any(is_older)
+            .any(runs_older_release)
             .then_some(Obstacle::RollbackData)
     }
 
@@ -156,6 +157,7 @@ impl Round<'_> {
             reason.is_urgent() || from.is_none_or(is_as_good)
         };
         let is_usable = |to| self.hosts.get(to).accepts || self.capacities.has_shortage(to);
+        // Narrow down the destinations step by step. The filter that removes the last one is the obstacle.
         let filters: [(&dyn Fn(NodeId) -> bool, Obstacle); 4] = [
             (&is_usable, Obstacle::NoNode),
             (&keeps_zones, Obstacle::NoZone),

@@ -18,7 +18,7 @@ impl Round<'_> {
         let kept = group.and_then(|group| self.directory.histories.get(group)?.kept);
         let can_wait = !reason.is_urgent() && reason != MoveReason::Full;
         if let Some(kept) = kept.filter(|kept| can_wait && kept.released.is_none()) {
-            // The copy of the old state shares no files with the copy of the current state.
+            // Rollback data moves too. Its old state shares no files with the current state, so allow for both.
             need.disk = need.disk.saturating_mul(2).saturating_add(kept.bytes);
         }
         let margin = match reason {
@@ -50,6 +50,7 @@ impl Round<'_> {
 
     /// Moves the largest replica that fits elsewhere off each node that is out of space.
     pub(super) fn relieve_full_nodes(&mut self) {
+        // Record the reason as `Balance` until all nodes support `Full`.
         let reason = match self.directory.uses(Feature::Progress) {
             true => MoveReason::Full,
             false => MoveReason::Balance,
@@ -78,11 +79,13 @@ impl Round<'_> {
         }
     }
 
+    /// Returns the groups whose replica on `node` is a candidate for a move.
     fn movable_from(&self, node: NodeId) -> Vec<GroupId> {
         let classes = self.load_tracker.settled().iter();
         let classes =
             classes.filter(|(class, _)| class.nodes.contains(&node) && self.is_healthy(class));
-        // A leader that waits for space cannot remove the learner of a cancelled move, so its fsm would never settle.
+        // Include fsms whose move was cancelled. They count as moving until their leader removes the new learner, which
+        // it cannot do while it waits for space.
         let cancelled = self.load_tracker.moving().keys().copied().filter(|group| {
             let (fsm, set) = self.fsm(*group);
             set.nodes.contains(&node) && fsm.voters() == set.nodes && self.are_up(&set.nodes)
