@@ -128,8 +128,7 @@ impl<'a> Series<'a> {
         })
     }
 
-    /// Returns the backup to verify now, if any. `interval_seconds` is the verification interval in seconds, and `is_full` is true
-    /// if the repository is full.
+    /// Returns the backup to verify now, if any. `is_full` is true if the repository is full.
     pub(super) fn to_verify(
         &self,
         schedule: &BackupSchedule,

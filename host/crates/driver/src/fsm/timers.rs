@@ -281,8 +281,8 @@ impl Timers {
         !matching.is_empty()
     }
 
-    /// Records a firing. The timer becomes dormant if its call failed, was invalid or was skipped, or if `keep_dormant` is
-    /// true. Otherwise it is removed, even after a refusal.
+    /// Records a firing. The timer becomes dormant if its call failed, was invalid or was skipped, or if
+    /// `keep_dormant` is true. Otherwise it is removed, even after a refusal.
     pub(super) fn fired(
         &mut self,
         command: &[u8],
