@@ -36,7 +36,7 @@ pub var path: struct {
     bytes: [256]u8 = undefined,
     start: usize = 256,
 
-    fn within(self: *@This(), comptime step: []const u8, argument: anytype) void {
+    fn prepend(self: *@This(), comptime step: []const u8, argument: anytype) void {
         const len = std.fmt.count(step, .{argument});
         if (len > self.start) return;
         self.start -= len;
@@ -109,29 +109,30 @@ const Saver = struct {
 
     const Error = error{ Unfaithful, OutOfMemory, WriteFailed };
 
-    fn refuse(saver: *Saver, problem: []const u8) Error!void {
+    /// Fails when writing a state. A reply may be lossy, so writing a reply continues.
+    fn refuseIfState(saver: *Saver, problem: []const u8) Error!void {
         saver.problem = problem;
         if (saver.allocator != null) return error.Unfaithful;
     }
 
     fn write(saver: *Saver, value: anytype) Error!void {
         const T = @TypeOf(value);
-        if (T == std.json.Value) return saver.untyped(value);
+        if (T == std.json.Value) return saver.writeJsonValue(value);
         switch (@typeInfo(T)) {
             .float => if (std.math.isInf(value)) return saver.write(if (value > 0) "Infinity" else "-Infinity"),
             .optional => {
                 const some = value orelse return saver.writer.writeAll("null");
-                if (isNull(some)) try saver.refuse("an optional that holds a null optional would be restored as null");
+                if (isNull(some)) try saver.refuseIfState("an optional that holds a null optional would be restored as null");
                 return saver.write(some);
             },
             .array => |info| if (info.child != u8) return saver.items(&value),
             .vector => |info| return saver.write(@as([info.len]info.child, value)),
             .pointer => |info| if (info.size == .one) {
-                if (!info.attrs.@"const") try saver.reach(@intFromPtr(value), @sizeOf(info.child));
+                if (!info.attrs.@"const") try saver.recordPointer(@intFromPtr(value), @sizeOf(info.child));
                 if (@typeInfo(info.child) != .array) return saver.write(value.*);
                 if (std.meta.Elem(info.child) != u8) return saver.items(value);
             } else if (info.size == .slice and info.child != u8) {
-                if (!info.attrs.@"const") try saver.reach(@intFromPtr(value.ptr), @sizeOf(info.child) * value.len);
+                if (!info.attrs.@"const") try saver.recordPointer(@intFromPtr(value.ptr), @sizeOf(info.child) * value.len);
                 return saver.items(value);
             },
             .@"union" => if (comptime !std.meta.hasFn(T, "jsonStringify")) switch (value) {
@@ -167,20 +168,20 @@ const Saver = struct {
         };
     }
 
-    fn reach(saver: *Saver, address: usize, size: usize) Error!void {
+    fn recordPointer(saver: *Saver, address: usize, size: usize) Error!void {
         const allocator = saver.allocator orelse return;
         if (size > 0 and try saver.seen.fetchPut(allocator, .{ address, size }, {}) != null) {
-            try saver.refuse("the object is referenced twice, and would be restored as two copies. Store it once, and refer to it by key");
+            try saver.refuseIfState("the object is referenced twice, and would be restored as two copies. Store it once, and refer to it by key");
         }
     }
 
-    fn untyped(saver: *Saver, value: std.json.Value) Error!void {
+    fn writeJsonValue(saver: *Saver, value: std.json.Value) Error!void {
         switch (value) {
             .array => |array| return saver.items(array.items),
             .object => |object| return saver.members(object),
-            .string => |text| if (!std.unicode.utf8ValidateSlice(text)) try saver.refuse("a string in a std.json.Value must be UTF-8"),
+            .string => |text| if (!std.unicode.utf8ValidateSlice(text)) try saver.refuseIfState("a string in a std.json.Value must be UTF-8"),
             .float => |number| if (!std.math.isFinite(number)) {
-                try saver.refuse("a number in a std.json.Value must be finite");
+                try saver.refuseIfState("a number in a std.json.Value must be finite");
                 return saver.write(number);
             } else if (saver.allocator != null and @floor(number) == number) {
                 // Without a decimal point, the number would be restored as an integer.
@@ -197,21 +198,21 @@ const Saver = struct {
     }
 
     fn item(saver: *Saver, index: usize, value: anytype) Error!void {
-        errdefer path.within("[{d}]", index);
+        errdefer path.prepend("[{d}]", index);
         try saver.writer.writeByte(if (index == 0) '[' else ',');
         try saver.write(value);
     }
 
     fn members(saver: *Saver, map: anytype) Error!void {
         for (map.keys(), map.values(), 0..) |key, value, index| {
-            if (!std.unicode.utf8ValidateSlice(key)) try saver.refuse("a key is not UTF-8");
+            if (!std.unicode.utf8ValidateSlice(key)) try saver.refuseIfState("a key is not UTF-8");
             try saver.member(index == 0, key, value);
         }
         try saver.writer.writeAll(if (map.count() == 0) "{}" else "}");
     }
 
     fn member(saver: *Saver, is_first: bool, name: []const u8, value: anytype) Error!void {
-        errdefer path.within(".{s}", name);
+        errdefer path.prepend(".{s}", name);
         try saver.writer.writeByte(if (is_first) '{' else ',');
         try std.json.Stringify.encodeJsonString(name, .{}, saver.writer);
         try saver.writer.writeByte(':');
@@ -260,8 +261,8 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
             switch (@typeInfo(T)) {
                 .float => return self.float(T),
                 .optional => |info| return if (try self.take(.null)) null else try self.read(info.child),
-                .array => |info| if (info.child != u8) return self.fixed(T),
-                .vector => |info| return try self.fixed([info.len]info.child),
+                .array => |info| if (info.child != u8) return self.readFixedLength(T),
+                .vector => |info| return try self.readFixedLength([info.len]info.child),
                 .pointer => |info| if (info.size == .one) {
                     const object = try self.allocator.create(info.child);
                     object.* = try self.read(info.child);
@@ -271,7 +272,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
                 },
                 .@"union" => if (comptime !std.meta.hasFn(T, "jsonParse")) return self.variant(T),
                 .@"struct" => |info| {
-                    if (info.is_tuple) return self.fixed(T);
+                    if (info.is_tuple) return self.readFixedLength(T);
                     if (comptime isList(T)) return .{ .list = .fromOwnedSlice(try self.slice(std.meta.Elem(@FieldType(T, "list").Slice))) };
                     if (comptime isMap(T)) return self.map(T);
                     if (comptime !std.meta.hasFn(T, "jsonParse")) return self.fields(T);
@@ -293,16 +294,16 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
 
         /// Reads a string or number token. The bytes are valid until `free` if they were allocated, and otherwise until
         /// the next token.
-        fn text(self: Self, when: std.json.AllocWhen) Error!struct { bytes: []const u8, is_own: bool } {
+        fn text(self: Self, when: std.json.AllocWhen) Error!struct { bytes: []const u8, is_allocated: bool } {
             return switch (try self.source.nextAllocMax(self.allocator, when, options.max_value_len.?)) {
-                .string, .number => |bytes| .{ .bytes = bytes, .is_own = false },
-                .allocated_string, .allocated_number => |bytes| .{ .bytes = bytes, .is_own = true },
+                .string, .number => |bytes| .{ .bytes = bytes, .is_allocated = false },
+                .allocated_string, .allocated_number => |bytes| .{ .bytes = bytes, .is_allocated = true },
                 else => error.UnexpectedToken,
             };
         }
 
         fn free(self: Self, found: anytype) void {
-            if (found.is_own) self.allocator.free(found.bytes);
+            if (found.is_allocated) self.allocator.free(found.bytes);
         }
 
         fn float(self: Self, comptime T: type) Error!T {
@@ -313,7 +314,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
         }
 
         /// Reads an array or a tuple.
-        fn fixed(self: Self, comptime T: type) Error!T {
+        fn readFixedLength(self: Self, comptime T: type) Error!T {
             var all: T = undefined;
             try self.expect(.array_begin);
             switch (@typeInfo(T)) {
@@ -338,12 +339,12 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
         }
 
         fn item(self: Self, comptime T: type, index: usize) Error!T {
-            errdefer path.within("[{d}]", index);
+            errdefer path.prepend("[{d}]", index);
             return try self.read(T);
         }
 
         fn member(self: Self, comptime T: type, name: []const u8) Error!T {
-            errdefer path.within(".{s}", name);
+            errdefer path.prepend(".{s}", name);
             if (T != void) return try self.read(T);
             _ = try self.read(struct {});
         }
@@ -361,11 +362,11 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
         }
 
         /// Reads a field name, and returns its index in `names`.
-        fn known(self: Self, comptime names: []const [:0]const u8) Error!usize {
+        fn readFieldIndex(self: Self, comptime names: []const [:0]const u8) Error!usize {
             const name = try self.text(.alloc_if_needed);
             defer self.free(name);
             inline for (names, 0..) |field, index| if (std.mem.eql(u8, field, name.bytes)) return index;
-            path.within(".{s}", name.bytes);
+            path.prepend(".{s}", name.bytes);
             return error.UnknownField;
         }
 
@@ -373,7 +374,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
             const info = @typeInfo(T).@"union";
             if (info.tag_type == null) @compileError("a union needs a tag: " ++ @typeName(T));
             try self.expect(.object_begin);
-            const found = try self.known(info.field_names);
+            const found = try self.readFieldIndex(info.field_names);
             inline for (info.field_names, info.field_types, 0..) |name, Field, index| if (index == found) {
                 const value = @unionInit(T, name, try self.member(Field, name));
                 try self.expect(.object_end);
@@ -388,7 +389,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
             var seen: [info.field_names.len]bool = @splat(false);
             try self.expect(.object_begin);
             while (!try self.take(.object_end)) {
-                const found = try self.known(info.field_names);
+                const found = try self.readFieldIndex(info.field_names);
                 inline for (info.field_names, info.field_types, 0..) |name, Field, index| if (index == found) {
                     if (seen[index]) return error.DuplicateField;
                     @field(all, name) = try self.member(Field, name);
@@ -396,7 +397,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
                 };
             }
             inline for (info.field_names, info.field_types, info.field_attrs, 0..) |name, Field, attributes, index| if (!seen[index]) {
-                errdefer path.within(".{s}", name);
+                errdefer path.prepend(".{s}", name);
                 @field(all, name) = attributes.defaultValue(Field) orelse return error.MissingField;
             };
             return all;
@@ -404,17 +405,19 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
     };
 }
 
-/// Returns whether a parsed float represents `digits` without loss. Fractions may be rounded, except that a 64-bit
-/// value in a saved state must not lose precision in a narrower type.
+/// Returns whether `number`, which was parsed from `digits`, is precise enough to accept.
+///
+/// An integer must not lose digits. A fraction in a command may be rounded. A fraction in a saved state must keep its
+/// precision, which it could lose if an upgrade changed the field from f64 to a narrower type.
 fn isExact(number: anytype, digits: []const u8, kind: Kind) bool {
     const T = @TypeOf(number);
-    const natural = std.mem.trimStart(u8, digits, "-+");
-    if (!std.ascii.isDigit(natural[0])) return true;
+    const unsigned_digits = std.mem.trimStart(u8, digits, "-+");
+    if (!std.ascii.isDigit(unsigned_digits[0])) return true;
     if (!std.math.isFinite(number)) return false;
-    const is_whole = std.mem.findAny(u8, natural, ".eE") == null;
+    const is_whole = std.mem.findAny(u8, unsigned_digits, ".eE") == null;
     if (is_whole and @abs(number) < 1 << std.math.floatFractionalBits(T) + 1) return true;
     if (is_whole and @abs(@as(f128, number)) < 0x1p127) {
-        if (@as(u128, @intFromFloat(@abs(number))) == std.fmt.parseInt(u128, natural, 10) catch 0) return true;
+        if (@as(u128, @intFromFloat(@abs(number))) == std.fmt.parseInt(u128, unsigned_digits, 10) catch 0) return true;
     }
     if (kind == .command) return !is_whole;
     if (!is_whole and @bitSizeOf(T) >= 64) return true;
@@ -423,6 +426,7 @@ fn isExact(number: anytype, digits: []const u8, kind: Kind) bool {
     const wide: f64 = @floatCast(number);
     if (!is_whole and wide == std.fmt.parseFloat(f64, digits) catch 0) return true;
     if (std.mem.eql(u8, digits, std.fmt.bufPrint(&buffer, "{d}", .{wide}) catch "")) return true;
-    const own = std.fmt.bufPrint(&buffer, "{d}", .{number}) catch return false;
-    return if (is_whole) std.mem.eql(u8, digits, own) else (std.fmt.parseFloat(f64, own) catch 0) == std.fmt.parseFloat(f64, digits) catch 0;
+    const formatted = std.fmt.bufPrint(&buffer, "{d}", .{number}) catch return false;
+    if (is_whole) return std.mem.eql(u8, digits, formatted);
+    return (std.fmt.parseFloat(f64, formatted) catch 0) == std.fmt.parseFloat(f64, digits) catch 0;
 }

@@ -1,17 +1,18 @@
-// Time-slices browser connections among watches and waits.
+// Shares a browser's few connections among long-running requests: event watches, and calls that wait for a change.
 //
-// A browser allows few connections per host, shared by all tabs. Watches and waits therefore take turns on some of
-// them, and leave the rest to calls. Each resumes from its cursor or index, so no event is lost between turns.
+// A browser allows few connections per host, shared by all tabs. Long-running requests therefore take turns on some of
+// the connections, and leave the rest to ordinary calls. Each request resumes from its cursor or index, so no event is
+// lost between turns.
 
-/** How many of HTTP/1.1's six connections, or of HTTP/2's hundred streams, watches and waits may use. */
+/** The maximum number of concurrent turns. In total, HTTP/1.1 allows 6 connections and HTTP/2 allows 100 streams. */
 const [HTTP1_SLOTS, HTTP2_SLOTS] = [3, 96];
 const CONNECTIONS = 6;
 /** The maximum length of a turn over HTTP/1.1, in milliseconds. Another tab may be waiting for the connection. */
 export const LONG_TURN = 1000;
 /** The minimum average interval between the starts of turns, in milliseconds. */
-const PACE = 20;
+const MIN_TURN_INTERVAL = 20;
 /** A request that takes this many milliseconds longer than the fastest is assumed to have waited for another tab. */
-const DELAYED = 250;
+const DELAY_THRESHOLD = 250;
 const DELAY_TTL = 5000;
 /** How long a TLS endpoint is assumed to lack HTTP/2 after a request has stalled, in milliseconds. */
 const HTTP1_FALLBACK_TTL = 300_000;
@@ -28,7 +29,7 @@ interface Turn {
   timer?: ReturnType<typeof setTimeout>;
 }
 
-const all = new Map<string, Turns>();
+const turnsByEndpoint = new Map<string, Turns>();
 
 /** Schedules the turns of all clients in this page for one endpoint. */
 export class Turns {
@@ -39,8 +40,8 @@ export class Turns {
   #fastest = Infinity;
 
   static at(endpoint: string): Turns {
-    let turns = all.get(endpoint);
-    if (!turns) all.set(endpoint, (turns = new Turns(endpoint)));
+    let turns = turnsByEndpoint.get(endpoint);
+    if (!turns) turnsByEndpoint.set(endpoint, (turns = new Turns(endpoint)));
     return turns;
   }
 
@@ -70,11 +71,11 @@ export class Turns {
     return this.#slots() === HTTP1_SLOTS || this.#waiting.length > 0;
   }
 
-  /** Returns the length of a turn that begins now. */
+  /** Returns the duration in milliseconds of a turn that begins now. Turns are shorter while other requests wait. */
   length(): number {
-    const isWanted = this.#waiting.length > 0 || performance.now() < this.#delayedUntil;
-    const enough = isWanted ? Math.min(2 * this.#fastest, LONG_TURN) : LONG_TURN;
-    return Math.max(enough, PACE * this.#slots());
+    const isContended = this.#waiting.length > 0 || performance.now() < this.#delayedUntil;
+    const durationMs = isContended ? Math.min(2 * this.#fastest, LONG_TURN) : LONG_TURN;
+    return Math.max(durationMs, MIN_TURN_INTERVAL * this.#slots());
   }
 
   /** Extends a turn to `ms` from now. After that, the turn continues only while connections are not scarce. */
@@ -93,7 +94,7 @@ export class Turns {
   recordLatency(ms: number): void {
     if (ms < 0) return;
     this.#fastest = Math.min(this.#fastest, ms);
-    if (ms > this.#fastest + DELAYED) this.#delayedUntil = performance.now() + DELAY_TTL;
+    if (ms > this.#fastest + DELAY_THRESHOLD) this.#delayedUntil = performance.now() + DELAY_TTL;
   }
 
   /** Falls back to the HTTP/1.1 limit after a timeout, because a page cannot detect a proxy that lacks HTTP/2. */

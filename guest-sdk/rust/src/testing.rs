@@ -30,10 +30,10 @@
 mod exact; // JSON without rounded integers
 mod exports; // a common interface for all machines
 pub(crate) mod network; // delivers messages between harnesses
-pub(crate) mod queues; // messages and their answers
+pub(crate) mod queues; // queues sent messages until they are answered
 mod row_types; // whether one row type reads what another wrote
-pub(crate) mod tables; // the node's part of a schema change
-pub(crate) mod timer_keys; // timers with equal arguments
+pub(crate) mod tables; // checks and converts stored rows before a machine starts
+pub(crate) mod timer_keys; // decides whether two timers are the same
 mod timers; // the table of timers
 mod upgrade; // simulates upgrades
 
@@ -286,6 +286,7 @@ impl<M: Machine> Harness<M> {
     pub fn advance(&mut self, delay: impl Delay) -> Result<(), Failure> {
         let end = self.world.time.saturating_add(delay.nanoseconds());
         while let Some((command, timer)) = self.timers.pop(end) {
+            // `ready` is the due time, or the time at which the timer was set if that is later.
             self.world.time = self.world.time.max(timer.ready);
             self.fire_timer(command, timer);
         }
@@ -302,15 +303,19 @@ impl<M: Machine> Harness<M> {
         }
     }
 
+    /// Runs a timer's command. A message callback that failed is also stored as a timer, so that it can be retried.
+    ///
+    /// The timer is kept as dormant (suspended) if it hit a bug, is such a callback, or found a message queue full.
+    /// After any other refusal, it is dropped.
     fn fire_timer(&mut self, command: String, timer: Firing) {
         match self.run(command.as_bytes(), Some(timer)) {
-            Ok(_) => self.queues.forget_answer(&command),
+            Ok(_) => self.queues.remove_failed_callback(&command),
             Err(timer_failure @ (Failure::Trap(_) | Failure::BadCall(_))) => {
                 self.timers.keep_dormant(command, timer);
                 self.timer_failure.get_or_insert(timer_failure);
             }
             Err(_)
-                if self.queues.keeps_answer(&command)
+                if self.queues.is_failed_callback(&command)
                     || self.queues.blocked.contains_key(command.as_bytes()) =>
             {
                 self.timers.keep_dormant(command, timer);
@@ -351,8 +356,8 @@ impl<M: Machine> Harness<M> {
         if timer.is_some() {
             self.queues.blocked.remove(command);
         }
-        let own = self.world.environment(None);
-        let before = (M::EXPORTS.save)(&self.state, &own);
+        let snapshot_env = self.world.environment(None);
+        let before = (M::EXPORTS.save)(&self.state, &snapshot_env);
         let caller = timer.is_none().then_some(&*self.caller);
         let (environment, due) = (self.world.environment(caller), timer.map(|timer| timer.due));
         self.store.begin();
@@ -365,10 +370,12 @@ impl<M: Machine> Harness<M> {
         });
         if outcome.as_ref().map_or(true, Outcome::is_undone) {
             self.store.undo();
-            let loaded = before.and_then(|saved| (M::EXPORTS.load)(&own, &saved, Opening::Undo));
+            let loaded =
+                before.and_then(|saved| (M::EXPORTS.load)(&snapshot_env, &saved, Opening::Undo));
             self.state =
                 loaded.expect("cannot roll back the call: the state cannot be saved and restored");
         }
+        // End the transaction. After a rollback, none of the command's changes are left to commit.
         self.store.keep();
         let mut outcome = outcome?;
         for effect in outcome.effects.drain(..) {

@@ -51,7 +51,7 @@ export function eventsTab(signal, fsm) {
         patch(gap, "Some earlier events are no longer retained.");
       } else if (hasCode(error, "no-methods")) {
         list.element.hidden = true;
-        patch(errorBox, notice("info", "Only an fsm with methods emits events."));
+        patch(errorBox, notice("info", "Only an fsm with methods emits events. This fsm takes raw commands."));
       } else patch(errorBox, errorNotice(error));
     }
   });

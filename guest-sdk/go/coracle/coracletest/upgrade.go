@@ -9,11 +9,13 @@ import (
 	"slices"
 )
 
-// Upgrade hands the state, the tables, timers and messages to the machine of another main, and calls its OnStart and
-// OnMembers. All rows are converted and all indexes built first. If the upgrade is refused, nothing changes.
+// Upgrade replaces the machine with a new version. The argument is the main function of that version. The new machine
+// takes over the state, tables, timers and messages, and its OnStart and OnMembers are called. All rows are converted
+// and all indexes built first. If the upgrade is refused, nothing changes.
 //
-// Dormant timers and answers fire again: before OnStart and OnMembers if the machine has either, and otherwise in
-// Advance. The next Advance reports a bug in any of these.
+// Timers and message callbacks that were suspended after a failure (dormant) are retried. They run before OnStart and
+// OnMembers if the machine has either method, and otherwise in Advance. If a timer, a callback, OnStart or OnMembers
+// panics, the next call of Advance reports the bug.
 func (h *Harness) Upgrade(main func()) (err error) {
 	h.t.Helper()
 	var saved []byte
@@ -48,13 +50,13 @@ func (h *Harness) Restore() {
 func (h *Harness) load(main func(), saved []byte) error {
 	h.t.Helper()
 	var machine native.Machine
-	var unfit error
+	var startErr error
 	h.world.Store.Begin(true)
-	trap := h.runGuarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
-	if trap == nil && unfit == nil {
-		unfit = cmp.Or(h.checkCallbacks(machine), h.checkMethods(machine))
+	trap := h.runGuarded("main", func() { machine, startErr = native.Start(h.world, main, saved) })
+	if trap == nil && startErr == nil {
+		startErr = cmp.Or(h.checkCallbacks(machine), h.checkMethods(machine))
 	}
-	if err := errors.Join(trap, unfit); err != nil {
+	if err := errors.Join(trap, startErr); err != nil {
 		h.world.Store.Undo()
 		return err
 	}

@@ -52,7 +52,7 @@ export class KeptParts {
       this.#allowance -= before.length + OVERHEAD;
       if (after === before) this.#push(reference, before);
       else {
-        const remedy = "Fetch the row again to change it, or keep a copy of the part";
+        const remedy = "To update the table, fetch the row again. To keep a separate value, make a deep copy";
         console.warn(`a part of a row was changed after its command, which does not change ${this.table}. ${remedy}`);
       }
     }

@@ -7,7 +7,7 @@ import { Refusal, Wait } from "../endings.js";
 import { Table } from "../table.js";
 
 export const ALIAS_HINT =
-  'make both projects use one copy with the alias under "Machines of two projects" in docs/authors/unit-tests.md';
+  'add an alias so both projects import one SDK (see "Machines of two projects" in docs/authors/unit-tests.md)';
 
 export class OtherSdkError extends TypeError {
   /** @param {string} what The part of the other copy that the machine uses. */

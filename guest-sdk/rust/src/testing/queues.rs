@@ -78,11 +78,11 @@ impl Queues {
     }
 
     /// Returns whether the timer is a failed callback, which is retained until it succeeds.
-    pub(super) fn keeps_answer(&self, timer: &str) -> bool {
+    pub(super) fn is_failed_callback(&self, timer: &str) -> bool {
         self.failed_callbacks.iter().any(|entry| entry.1 == timer)
     }
 
-    pub(super) fn forget_answer(&mut self, timer: &str) {
+    pub(super) fn remove_failed_callback(&mut self, timer: &str) {
         self.failed_callbacks.retain(|entry| entry.1 != timer);
     }
 
@@ -159,7 +159,7 @@ impl<M: Machine> Harness<M> {
         let (method, arguments) = split(&callback.command);
         let arguments = with_answer(arguments, &answer.into_json(&link, &id));
         // First deliver older answers whose callbacks failed and were rescheduled by an upgrade.
-        self.fire_through(|harness, command| harness.queues.keeps_answer(command));
+        self.fire_through(|harness, command| harness.queues.is_failed_callback(command));
         self.call_back(link, format!("{method} {arguments}"))
     }
 

@@ -86,8 +86,8 @@ pub(crate) fn prepare(fields: &[NamedField<'_>]) -> Result<(), String> {
     stored.retain(|name, _| !name.starts_with('.') && fields.iter().all(|field| field.0 != name));
     if let Some(name) = stored.keys().next() {
         return Err(format!(
-            "table `{name}`: it has rows, and is not declared: keep it, or add the field `{name}: DroppedTable`, \
-             which deletes its rows"
+            "table `{name}` has rows but is not declared: declare the table again, or delete its rows by adding \
+             the field `{name}: DroppedTable`"
         ));
     }
     store::clear(CATALOG);

@@ -1,8 +1,7 @@
-//! The container format of manifests and findings: a checksum line, followed by JSON that is encrypted if there is a
-//! key.
+//! The container format of a backup repository's metadata files.
 //!
-//! *Findings* are the stored results of chunk checks and test restores. A backup is a *manifest* file that lists
-//! content-addressed *chunks* of data, which backups share.
+//! A header line gives the file type, format number and checksum. The rest is JSON, which is encrypted if the
+//! repository has a key.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,24 +32,24 @@ impl Envelope<'_> {
             Some(key) => key.seal(self.name.as_bytes(), json)?,
             None => json,
         };
-        let head = format!(
+        let header = format!(
             "{} {format} {}\n",
             self.magic,
             checksum_in(format, Hash::of(&body))
         );
-        Ok([head.as_bytes(), &body].concat())
+        Ok([header.as_bytes(), &body].concat())
     }
 
     /// Decodes a file, and returns its value and checksum.
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<(T, Hash), Error> {
         let (body, checksum) = self.body(bytes)?;
-        let opened = self.key.map(|key| key.open(self.name.as_bytes(), body));
-        let unopened =
+        let decrypted = self.key.map(|key| key.open(self.name.as_bytes(), body));
+        let decryption_error =
             || self.damaged("the file was changed or renamed, or was encrypted with another key");
-        let opened = opened
-            .map(|plaintext| plaintext.ok_or_else(unopened))
+        let decrypted = decrypted
+            .map(|plaintext| plaintext.ok_or_else(decryption_error))
             .transpose()?;
-        let value = serde_json::from_slice(opened.as_deref().unwrap_or(body));
+        let value = serde_json::from_slice(decrypted.as_deref().unwrap_or(body));
         let value =
             value.map_err(|error| self.damaged(&error.to_string().escape_debug().to_string()))?;
         Ok((value, checksum))
@@ -59,22 +58,27 @@ impl Envelope<'_> {
     /// Verifies the header line, and returns the body and checksum.
     pub(crate) fn body(self, bytes: &[u8]) -> Result<(&[u8], Hash), Error> {
         let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
-        let head = lines.next().and_then(|line| str::from_utf8(line).ok());
-        let mut words = head.unwrap_or_default().split_whitespace();
-        let is_ours = words.next() == Some(self.magic);
+        let header = lines.next().and_then(|line| str::from_utf8(line).ok());
+        let mut words = header.unwrap_or_default().split_whitespace();
+        let has_magic = words.next() == Some(self.magic);
         let format: Option<u32> = words.next().and_then(|word| word.parse().ok());
         let body = lines.next().unwrap_or_default();
         let checksum = Hash::of(body);
         let declared = words.next().and_then(Hash::parse);
-        let later = [ROWS_FORMAT, LINKS_FORMAT].map(|number| checksum_in(number, checksum));
-        if let Some(declared) =
-            declared.filter(|hash| is_ours && format.is_some() && later.contains(hash))
+        // The checksum of a later format covers the format number, so a match identifies the format even if the number
+        // in the header is corrupt.
+        let later_format_checksums =
+            [ROWS_FORMAT, LINKS_FORMAT].map(|number| checksum_in(number, checksum));
+        if let Some(declared) = declared
+            .filter(|hash| has_magic && format.is_some() && later_format_checksums.contains(hash))
         {
             return Ok((body, declared));
         }
-        let is_whole = declared == Some(checksum);
-        match format.filter(|_| is_ours) {
-            Some(format) if is_whole && (format == FORMAT || is_flipped(format.into())) => {
+        let checksum_matches = declared == Some(checksum);
+        match format.filter(|_| has_magic) {
+            // Only format 1 uses the plain checksum of the body. If that checksum matches, the body is intact, so a
+            // flipped bit in the format number is no reason to give up the file.
+            Some(format) if checksum_matches && (format == FORMAT || is_flipped(format.into())) => {
                 Ok((body, checksum))
             }
             Some(FORMAT..=LINKS_FORMAT) => Err(self.damaged("its checksum does not match")),
@@ -94,9 +98,9 @@ impl Envelope<'_> {
 
 /// Returns the checksum for `format`. After format 1 it also covers the format number, so that a bit flip cannot make
 /// earlier releases accept the file.
-fn checksum_in(format: u32, of_body: Hash) -> Hash {
+fn checksum_in(format: u32, body_hash: Hash) -> Hash {
     match format {
-        FORMAT => of_body,
-        _ => Hash::of(format!("{format} {of_body}").as_bytes()),
+        FORMAT => body_hash,
+        _ => Hash::of(format!("{format} {body_hash}").as_bytes()),
     }
 }

@@ -54,23 +54,24 @@ pub(crate) struct FindingsUpdate {
 }
 
 impl Findings {
-    fn with(mut self, notes: &FindingsUpdate) -> Self {
-        self.has_gaps &= !notes.has_read_all;
-        for (id, is_hurt) in &notes.chunks {
-            match is_hurt {
+    fn with(mut self, update: &FindingsUpdate) -> Self {
+        self.has_gaps &= !update.has_read_all;
+        for (id, is_damaged) in &update.chunks {
+            match is_damaged {
                 true if self.hurt.len() >= MAX_DAMAGED_CHUNKS => self.has_gaps = true,
                 true => drop(self.hurt.insert(*id)),
                 false => drop(self.hurt.remove(id)),
             }
         }
-        for (checksum, trial) in &notes.trials {
+        for (checksum, trial) in &update.trials {
             match trial {
+                // A test that only read the files must not replace the result of a full test restore.
                 Some(Trial::Read) if self.trials.contains_key(checksum) => {}
                 Some(trial) => drop(self.trials.insert(*checksum, trial.clone())),
                 None => drop(self.trials.remove(checksum)),
             }
         }
-        self.next = notes.next.or(self.next);
+        self.next = update.next.or(self.next);
         self
     }
 }
@@ -95,20 +96,20 @@ impl Repository {
         Ok(self.saved_findings().await?.with(&self.unsaved()))
     }
 
-    pub(crate) async fn update_findings(&self, notes: FindingsUpdate) -> Result<(), Error> {
-        let all = {
+    pub(crate) async fn update_findings(&self, update: FindingsUpdate) -> Result<(), Error> {
+        let pending = {
             let mut unsaved = self.unsaved();
-            unsaved.chunks.extend(notes.chunks);
-            unsaved.trials.extend(notes.trials);
-            unsaved.next = notes.next.or(unsaved.next);
-            unsaved.has_read_all |= notes.has_read_all;
+            unsaved.chunks.extend(update.chunks);
+            unsaved.trials.extend(update.trials);
+            unsaved.next = update.next.or(unsaved.next);
+            unsaved.has_read_all |= update.has_read_all;
             unsaved.clone()
         };
         if !self.shared.saves_notes.load(Ordering::Relaxed) {
             return Ok(());
         }
         let before = self.saved_findings().await?;
-        let after = before.clone().with(&all);
+        let after = before.clone().with(&pending);
         if after != before {
             let file = envelope(self.key(), FINDINGS).encode(&after)?;
             self.store.put(FINDINGS, file).await?;

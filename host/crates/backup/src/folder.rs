@@ -68,7 +68,7 @@ impl Folder {
             self.make_folder(&self.root.join(name))?;
         }
         // Skip the sync of the parent directory if it cannot be opened, since it may not be readable.
-        File::open(self.root.join("..")).map_or(Ok(()), |above| sync_folder(&above))
+        File::open(self.root.join("..")).map_or(Ok(()), |parent_dir| sync_folder(&parent_dir))
     }
 
     /// Reads a file. The inner error is the file's length, if that exceeds `max_bytes`.
@@ -87,23 +87,23 @@ impl Folder {
     pub(crate) fn write(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let target = self.root.join(path);
         let folder = target.parent().unwrap_or(&self.root);
-        let (draft, mut file) = match create_temp_file(&target) {
+        let (temp_path, mut file) = match create_temp_file(&target) {
             Err(error) if self.should_create(folder, &error) => {
                 self.make_folder(folder)?;
                 create_temp_file(&target)?
             }
             opened => opened?,
         };
-        if let Some((owner, mode)) = self.model() {
+        if let Some((owner, mode)) = self.inherited_owner_and_mode() {
             // Files in subdirectories are world-readable: the directory protects them, and a copy made by root must
             // stay readable.
             let readable = if folder == self.root { 0 } else { 0o044 };
             set_owner_and_mode(&file, &owner, mode & 0o666 | readable);
         }
         let written = file.write_all(bytes).and_then(|()| sync(&file));
-        if let Err(error) = written.and_then(|()| fs::rename(&draft, &target)) {
+        if let Err(error) = written.and_then(|()| fs::rename(&temp_path, &target)) {
             // If the removal fails, a prune deletes the file.
-            let _stays = fs::remove_file(&draft);
+            let _ignored = fs::remove_file(&temp_path);
             return Err(error);
         }
         sync_folder(&File::open(folder)?)
@@ -119,11 +119,11 @@ impl Folder {
 
     /// Creates a directory and its parents, but never the root, which may be an unmounted volume.
     fn make_folder(&self, path: &Path) -> io::Result<()> {
-        let above = path.parent().unwrap_or(&self.root);
-        if above != self.root && !above.exists() {
-            self.make_folder(above)?;
+        let parent_dir = path.parent().unwrap_or(&self.root);
+        if parent_dir != self.root && !parent_dir.exists() {
+            self.make_folder(parent_dir)?;
         }
-        let model = self.model();
+        let inherited_owner_and_mode = self.inherited_owner_and_mode();
         match DirBuilder::new().mode(PRIVATE_MODE).create(path) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
             made => made?,
@@ -131,14 +131,14 @@ impl Folder {
         // Do not follow symlinks: the owner could substitute one and make root change the permissions of its target.
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let made = File::from(rustix::fs::open(path, flags, Mode::empty())?);
-        if let Some((owner, mode)) = model {
+        if let Some((owner, mode)) = inherited_owner_and_mode {
             set_owner_and_mode(&made, &owner, mode);
         }
-        sync_folder(&File::open(above)?)
+        sync_folder(&File::open(parent_dir)?)
     }
 
     /// Returns the ownership and mode for new files and directories.
-    fn model(&self) -> Option<(Metadata, u32)> {
+    fn inherited_owner_and_mode(&self) -> Option<(Metadata, u32)> {
         match fs::metadata(self.root.join(BACKUPS)) {
             Ok(metadata) => Some((metadata.clone(), metadata.mode() & 0o2777)),
             Err(_) => Some((fs::metadata(&self.root).ok()?, PRIVATE_MODE)),
@@ -148,12 +148,12 @@ impl Folder {
     /// Lists one directory, skipping entries that are deleted concurrently.
     pub(crate) fn entries(&self, folder: &str) -> io::Result<Entries> {
         let mut entries = Entries::default();
-        let whole = self.root.join(folder);
+        let full_path = self.root.join(folder);
         // Check that the directory can be entered. A directory that can only be listed would otherwise seem empty.
-        let entered = fs::metadata(whole.join("."));
+        let entered = fs::metadata(full_path.join("."));
         // List the path without a trailing dot. With one, Linux does not revalidate its NFS cache, and the listing may
         // be a minute old.
-        let all = match entered.and_then(|_| fs::read_dir(&whole)) {
+        let all = match entered.and_then(|_| fs::read_dir(&full_path)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 entries.record_inaccessible(&self.root, Path::new(folder), error);
                 return Ok(entries);
@@ -241,25 +241,25 @@ fn is_unsupported(error: &io::Error) -> bool {
 
 /// Sets the owner and mode, ignoring errors: some file systems have no owners, and only root may change the owner.
 fn set_owner_and_mode(file: &File, owner: &Metadata, mode: u32) {
-    let given = fchown(file, Some(owner.uid()), Some(owner.gid()));
-    let _as_it_is = given.or_else(|_| fchown(file, None, Some(owner.gid())));
-    let _as_it_is = file.set_permissions(Permissions::from_mode(mode));
+    let chown_result = fchown(file, Some(owner.uid()), Some(owner.gid()));
+    let _ignored = chown_result.or_else(|_| fchown(file, None, Some(owner.gid())));
+    let _ignored = file.set_permissions(Permissions::from_mode(mode));
 }
 
 /// Creates a temporary file to be renamed to `target`. Its name ends in `#` and a number, which release 0.2.0 also
 /// ignores.
 fn create_temp_file(target: &Path) -> io::Result<(PathBuf, File)> {
     for number in 1..=MAX_TEMP_FILES {
-        let mut draft = target.as_os_str().to_owned();
-        draft.push(format!("#{number}"));
+        let mut temp_path = target.as_os_str().to_owned();
+        temp_path.push(format!("#{number}"));
         match File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(&draft)
+            .open(&temp_path)
         {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-            opened => return Ok((draft.into(), opened?)),
+            opened => return Ok((temp_path.into(), opened?)),
         }
     }
     Err(ErrorKind::AlreadyExists.into())

@@ -44,12 +44,12 @@ impl Key {
 
     /// Encrypts `bytes` with `name` as associated data, so that one file cannot be substituted for another.
     pub(crate) fn seal(&self, name: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
-        let drawn = random()?;
-        let nonce = Nonce::assume_unique_for_key(drawn);
+        let nonce_bytes = random()?;
+        let nonce = Nonce::assume_unique_for_key(nonce_bytes);
         self.seal
             .seal_in_place_append_tag(nonce, Aad::from(name), &mut bytes)
             .expect("invariant: files are smaller than the GCM message size limit");
-        bytes.extend(drawn);
+        bytes.extend(nonce_bytes);
         Ok(bytes)
     }
 

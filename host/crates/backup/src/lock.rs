@@ -43,57 +43,62 @@ pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
     repository: &Repository,
     work: impl Fn(i64) -> F,
 ) -> Result<T, Error> {
-    let own = format!("{LOCKS}/{}", Hash(random()?));
+    let lock_path = format!("{LOCKS}/{}", Hash(random()?));
     for _ in 0..MAX_ACQUISITIONS {
-        let taken = take(repository, &own).await;
+        let acquired = acquire(repository, &lock_path).await;
         repository
             .shared
             .waits_for_lock
             .store(false, Ordering::Relaxed);
-        let (since, now) = taken?;
+        let (lease_start, now) = acquired?;
         let done = tokio::select! {
             // After a suspension, check the lease before resuming the work.
             biased;
-            () = renew(repository, &own, since) => continue,
+            () = renew(repository, &lock_path, lease_start) => continue,
             done = work(now) => done,
         };
         // If the release fails, the lock expires.
-        let _stays = timeout(LEASE, release(repository, &own)).await;
+        let _ignored = timeout(LEASE, release(repository, &lock_path)).await;
         return done;
     }
     Err(Error::LockLost(repository.location().clone()))
 }
 
-async fn take(repository: &Repository, own: &str) -> Result<(SystemTime, i64), Error> {
+/// Acquires the lock. Returns the local time at which the lease started, and the store's time in Unix seconds.
+async fn acquire(repository: &Repository, lock_path: &str) -> Result<(SystemTime, i64), Error> {
     let (store, deadline) = (&repository.store, Instant::now() + WAIT_TIMEOUT);
     while Instant::now() < deadline {
-        let since = SystemTime::now();
-        store.put(own, Vec::new()).await?;
+        let lease_start = SystemTime::now();
+        store.put(lock_path, Vec::new()).await?;
         let all: Vec<FileMetadata> = store.list_with(LOCKS, is_lock).try_collect().await?;
         let (mine, mut others): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|lock| lock.path == own);
+            all.into_iter().partition(|lock| lock.path == lock_path);
         let now = mine.first().map(|lock| lock.written);
         // A lock far in the future is stale too: holders renew, so it was copied or predates a clock change.
         let is_stale =
             |lock: &FileMetadata| now.is_some_and(|now| (now - lock.written).abs() > STALE_SECONDS);
-        let is_over = |lock: &FileMetadata| is_stale(lock) || lock.bytes == RELEASED.len() as u64;
+        let is_inactive =
+            |lock: &FileMetadata| is_stale(lock) || lock.bytes == RELEASED.len() as u64;
+        // A recent temporary file is a lock that another process is still writing. That process will see this lock when
+        // it lists the directory.
         others.retain(|lock| temp_file_target(&lock.path).is_none() || is_stale(lock));
-        if let Some(now) = now.filter(|_| others.iter().all(is_over)) {
+        if let Some(now) = now.filter(|_| others.iter().all(is_inactive)) {
             // Delete only stale locks, because the owner of a released lock may reuse its file.
             let stale = others.into_iter().filter(is_stale).map(|lock| lock.path);
             let _harmless = store.delete(stale.collect()).await;
-            if remaining_lease(since) > LEASE / 2 {
-                return Ok((since, now));
+            // If the listing used up half of the lease, start again, so that there is time for a renewal.
+            if remaining_lease(lease_start) > LEASE / 2 {
+                return Ok((lease_start, now));
             }
         }
-        release(repository, own).await?;
+        release(repository, lock_path).await?;
         repository
             .shared
             .waits_for_lock
             .store(true, Ordering::Relaxed);
         // Back off randomly, so that contenders do not collide again.
-        let [lot] = random()?;
-        sleep(Duration::from_millis(100 + 4 * u64::from(lot))).await;
+        let [jitter] = random()?;
+        sleep(Duration::from_millis(100 + 4 * u64::from(jitter))).await;
     }
     Err(Error::Locked(repository.location().clone()))
 }
@@ -103,33 +108,33 @@ fn is_lock(path: &str) -> bool {
     path.rsplit('/').next().and_then(Hash::parse).is_some()
 }
 
-async fn release(repository: &Repository, own: &str) -> Result<(), Error> {
-    match repository.store.delete(vec![own.to_owned()]).await {
-        Err(_) => repository.store.put(own, RELEASED.into()).await,
+async fn release(repository: &Repository, lock_path: &str) -> Result<(), Error> {
+    match repository.store.delete(vec![lock_path.to_owned()]).await {
+        Err(_) => repository.store.put(lock_path, RELEASED.into()).await,
         deleted => deleted,
     }
 }
 
 /// Renews the lock periodically, and returns when it is lost.
-async fn renew(repository: &Repository, own: &str, mut since: SystemTime) {
+async fn renew(repository: &Repository, lock_path: &str, mut lease_start: SystemTime) {
     loop {
-        sleep(RENEWAL_INTERVAL.min(remaining_lease(since))).await;
+        sleep(RENEWAL_INTERVAL.min(remaining_lease(lease_start))).await;
         let began = SystemTime::now();
         let renewed = timeout(
-            remaining_lease(since),
-            repository.store.put(own, Vec::new()),
+            remaining_lease(lease_start),
+            repository.store.put(lock_path, Vec::new()),
         );
-        if remaining_lease(since).is_zero()
+        if remaining_lease(lease_start).is_zero()
             || !matches!(renewed.await, Ok(Ok(())))
-            || remaining_lease(since).is_zero()
+            || remaining_lease(lease_start).is_zero()
         {
             return;
         }
-        since = began;
+        lease_start = began;
     }
 }
 
 /// Returns the remaining lease time. Uses the wall clock, which includes time spent suspended.
-fn remaining_lease(since: SystemTime) -> Duration {
-    LEASE.saturating_sub(since.elapsed().unwrap_or_default())
+fn remaining_lease(lease_start: SystemTime) -> Duration {
+    LEASE.saturating_sub(lease_start.elapsed().unwrap_or_default())
 }

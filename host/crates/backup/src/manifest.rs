@@ -13,12 +13,12 @@ pub const FORMAT: u32 = 1;
 /// The format of a manifest with rows. Earlier releases must refuse it, or their prunes would remove the chunks of the rows.
 pub(crate) const ROWS_FORMAT: u32 = 2;
 
-/// The format of a manifest with links. Earlier releases must refuse it, because they would drop the links and treat an
-/// inconsistent cut as complete.
+/// The format of a manifest with links (message queues between fsms). Earlier releases must refuse it: they would drop
+/// the links, and report a backup as complete even if its linked fsms were not saved consistently.
 pub(crate) const LINKS_FORMAT: u32 = 3;
 
-/// Returns whether `format` is a higher digit that a single bit flip could produce from `FORMAT`. A real later format
-/// differs in more than its number.
+/// Returns whether `format` could be `FORMAT` with one corrupt bit: 3, 5 or 9. Callers tell corruption from a real
+/// later format by other evidence, such as the way the checksum was computed.
 pub(crate) fn is_flipped(format: u64) -> bool {
     (u64::from(FORMAT)..10).contains(&format) && (format ^ u64::from(FORMAT)).is_power_of_two()
 }
@@ -48,7 +48,8 @@ pub struct Manifest {
     /// Orders a cluster's backups independently of its clock. Zero in backups from 0.2.0.
     #[serde(default)]
     pub sequence: u64,
-    /// The linked fsms that could not be saved as a consistent cut, with the reason.
+    /// The linked fsms that could not be saved at a consistent point (a "cut"), with the reason for each. Their saved
+    /// states may disagree about which messages were delivered.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uncut: BTreeMap<String, String>,
 }
@@ -62,13 +63,13 @@ pub struct State {
     pub sessions: Vec<Hash>,
     pub state: Vec<Hash>,
     pub pages: Vec<Hash>,
-    /// The chunks of the rows, which are plain.
+    /// The chunks of the table rows, which are exported as keys and values instead of as storage engine files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rows: Vec<Hash>,
 }
 
 impl Manifest {
-    /// Returns whether all fsms were saved, and linked fsms form a consistent cut.
+    /// Returns whether all fsms were saved, and linked fsms were saved at a consistent point.
     pub fn is_complete(&self) -> bool {
         self.missing.is_empty() && self.uncut.is_empty()
     }

@@ -3,7 +3,7 @@
 //! If the marker is corrupt or missing, the key is checked against the manifests, and the next backup rewrites the
 //! marker.
 //!
-//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
+//! A *manifest* is the file that describes one backup.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -39,34 +39,42 @@ pub(crate) enum MarkerStatus {
     Mixed(Error),
 }
 
+/// Checks the key against the marker. If that check fails, the newest manifests decide whether the key is wrong or the
+/// marker is damaged.
 pub(crate) async fn check(repository: &Repository) -> Result<MarkerStatus, Error> {
-    let objection = match read(repository).await {
+    let marker_error = match read(repository).await {
         Ok(()) => return Ok(MarkerStatus::Marked),
         Err(error @ (Error::WrongKey(_) | Error::KeyNeeded(_) | Error::NotEncrypted(_))) => error,
         Err(error) if error.is_of_a_file() => error,
         Err(error) => return Err(error),
     };
-    let (mut fits, mut misfit, mut silent) = (false, None, None);
+    let (mut any_key_matches, mut key_error, mut unreadable_error) = (false, None, None);
     let mut ids = repository.backups().await?;
     ids.retain(|id| is_id(id));
     for id in ids.iter().rev().take(MAX_CHECKED_MANIFESTS) {
         match check_manifest_key(repository, id).await {
-            Ok(()) => fits = true,
+            Ok(()) => any_key_matches = true,
             Err(Error::Damaged { .. } | Error::Missing { .. } | Error::TooLarge { .. }) => {}
-            Err(error @ (Error::Unreadable { .. } | Error::Newer { .. })) => silent = Some(error),
-            Err(error) => misfit = misfit.or(Some(error)),
+            Err(error @ (Error::Unreadable { .. } | Error::Newer { .. })) => {
+                unreadable_error = Some(error);
+            }
+            Err(error) => key_error = key_error.or(Some(error)),
         }
     }
     let has_chunks =
         matches!(repository.location(), Location::Folder(root) if root.join(CHUNKS).is_dir());
-    match (fits, misfit.or(silent.filter(|_| !fits)), objection) {
+    match (
+        any_key_matches,
+        key_error.or(unreadable_error.filter(|_| !any_key_matches)),
+        marker_error,
+    ) {
         (true, None, _) => Ok(MarkerStatus::Unmarked),
-        (true, Some(misfit), _) => Ok(MarkerStatus::Mixed(misfit)),
+        (true, Some(key_error), _) => Ok(MarkerStatus::Mixed(key_error)),
         // Report the marker's error, because restoring that one file from the archive lets backups resume.
-        (false, Some(Error::Unreadable { .. }), objection @ Error::Unreadable { .. }) => {
-            Err(objection)
+        (false, Some(Error::Unreadable { .. }), marker_error @ Error::Unreadable { .. }) => {
+            Err(marker_error)
         }
-        (false, Some(misfit), objection) if objection.is_of_a_file() => Err(misfit),
+        (false, Some(key_error), marker_error) if marker_error.is_of_a_file() => Err(key_error),
         (false, _, Error::Missing { .. }) => {
             Err(Error::NoRepository(repository.location().clone()))
         }
@@ -76,7 +84,7 @@ pub(crate) async fn check(repository: &Repository) -> Result<MarkerStatus, Error
         {
             Ok(MarkerStatus::Unmarked)
         }
-        (false, _, objection) => Err(objection),
+        (false, _, marker_error) => Err(marker_error),
     }
 }
 
@@ -114,7 +122,7 @@ async fn read(repository: &Repository) -> Result<(), Error> {
         marker.key_check,
         repository.key().map(|key| key.check().to_string()),
     ) {
-        (its, given) if its == given => Ok(()),
+        (stored, given) if stored == given => Ok(()),
         (Some(_), Some(_)) => Err(Error::WrongKey(location)),
         (Some(_), None) => Err(Error::KeyNeeded(location)),
         // Reject an unencrypted repository when a key is given. Otherwise anyone with write access could replace an
@@ -129,8 +137,8 @@ pub(crate) async fn check_manifest_key(repository: &Repository, id: &str) -> Res
     let bytes = repository.store.get(&path, MAX_MANIFEST_BYTES).await?;
     let file = repository.store.name(&path);
     let (body, _) = envelope(None, id, &file).body(&bytes)?;
-    let is_plain = serde_json::from_slice::<IgnoredAny>(body).is_ok();
-    match (repository.key(), is_plain) {
+    let is_unencrypted = serde_json::from_slice::<IgnoredAny>(body).is_ok();
+    match (repository.key(), is_unencrypted) {
         (None, true) => Ok(()),
         (None, false) => Err(Error::KeyNeeded(location)),
         (Some(_), true) => Err(Error::NotEncrypted(location)),

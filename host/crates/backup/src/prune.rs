@@ -1,7 +1,8 @@
 //! Removes backups, their unshared chunks, and the leftovers of interrupted runs.
 //!
-//! *Findings* are the stored results of chunk checks and test restores. A backup is a *manifest* file that lists
-//! content-addressed *chunks* of data, which backups share.
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share. Each backup also
+//! has a *record*, a second list of its chunks, which protects them if the manifest goes missing. A *survey* is a
+//! listing of all these files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -114,24 +115,28 @@ impl Repository {
     /// Removes nothing if a remaining manifest is from a newer release, has the wrong extension, or cannot be read or
     /// listed, or if a manifest directory appears unmounted. A [missing](Survey::missing) backup keeps its chunks until
     /// `choose` selects it.
-    pub async fn remove(&self, how: Pruning, choose: Selector<'_>) -> Result<Pruned, Error> {
+    pub async fn remove(&self, mode: Pruning, choose: Selector<'_>) -> Result<Pruned, Error> {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
-        let (now, nothing) = (now.as_secs() as i64, Plan::default());
-        if how == Pruning::DryRun {
-            return Ok(self.plan((how, choose), &nothing, now).await?.pruned);
+        let (now, empty_plan) = (now.as_secs() as i64, Plan::default());
+        if mode == Pruning::DryRun {
+            return Ok(self.plan((mode, choose), &empty_plan, now).await?.pruned);
         }
-        match lock::hold(self, |now| self.execute_prune((how, choose), &nothing, now)).await {
+        match lock::hold(self, |now| {
+            self.execute_prune((mode, choose), &empty_plan, now)
+        })
+        .await
+        {
             Err(Error::Full(_)) => {}
             pruned => return pruned,
         }
         // There is no space even for the lock. Only deleting chunks needs the lock, so delete the manifests first to
         // free space.
-        let first = self.plan((how, choose), &nothing, now).await?;
+        let first = self.plan((mode, choose), &empty_plan, now).await?;
         self.remove_manifests(&first).await?;
         let mut pruned = lock::hold(self, |now| {
-            self.execute_prune((how, &|_| Vec::new()), &first, now)
+            self.execute_prune((mode, &|_| Vec::new()), &first, now)
         })
         .await?;
         pruned.removed = first.pruned.removed;
@@ -146,15 +151,15 @@ impl Repository {
         keep: NonZeroU32,
         may_go: impl Fn(&str, &Manifest) -> bool,
     ) -> Result<Pruned, Error> {
-        let (mut counts, mut going) = (BTreeMap::new(), Vec::new());
+        let (mut counts, mut to_remove) = (BTreeMap::new(), Vec::new());
         for id in self.backups().await?.into_iter().rev() {
             let manifest = self.manifest(&id).await?;
-            let of = (
+            let series = (
                 manifest.inventory.cluster.clone(),
                 manifest.inventory.scope.clone(),
             );
             let (count, missing) = counts
-                .entry((of, manifest.is_scheduled, manifest.is_complete()))
+                .entry((series, manifest.is_scheduled, manifest.is_complete()))
                 .or_insert((0, BTreeSet::<String>::new()));
             *count += 1;
             let has_newest_copy = manifest.states.keys().any(|fsm| missing.contains(fsm));
@@ -162,19 +167,19 @@ impl Repository {
             if *count <= keep.get() {
                 missing.extend(manifest.missing.keys().cloned());
             } else if !has_newest_copy && may_go(&id, &manifest) {
-                going.push(id);
+                to_remove.push(id);
             }
         }
-        self.remove(Pruning::Routine, &|_| going.clone()).await
+        self.remove(Pruning::Routine, &|_| to_remove.clone()).await
     }
 
     async fn execute_prune(
         &self,
-        (how, choose): (Pruning, Selector<'_>),
+        (mode, choose): (Pruning, Selector<'_>),
         earlier: &Plan,
         now: i64,
     ) -> Result<Pruned, Error> {
-        let plan = self.plan((how, choose), earlier, now).await?;
+        let plan = self.plan((mode, choose), earlier, now).await?;
         self.remove_manifests(&plan).await?;
         self.store.delete(plan.files).await?;
         // Ignore a failure, since the disk may still be full. The next backup or prune makes the same changes.
@@ -190,13 +195,15 @@ impl Repository {
         self.store.delete(paths.collect()).await
     }
 
+    /// Decides which files to delete. `earlier` is the plan whose manifests were already deleted to make space for the
+    /// lock, or an empty plan. `now` is in Unix seconds.
     async fn plan(
         &self,
-        (how, choose): (Pruning, Selector<'_>),
+        (mode, choose): (Pruning, Selector<'_>),
         earlier: &Plan,
         now: i64,
     ) -> Result<Plan, Error> {
-        let (survey, drafts) = (self.complete_survey().await?, self.drafts().await?);
+        let (survey, temp_files) = (self.complete_survey().await?, self.temp_files().await?);
         // Check after listing, so that the listings contain no files of a backup that starts after the check.
         let is_idle = self.store.is_idle(MARKER).await;
         let is_old = |written: i64| now - written > ORPHAN_SECONDS;
@@ -207,72 +214,78 @@ impl Repository {
             self.check_mounted(&survey).await?;
         }
         let removes_any = has_removed || !plan.pruned.removed.is_empty();
-        let is_left = |written| match how {
+        let is_abandoned = |written| match mode {
             Pruning::Routine => removes_any && is_old(written),
             Pruning::Real | Pruning::DryRun => is_idle || is_old(written),
         };
-        let mut is_all_known = !survey.has_renamed;
+        let mut knows_all_references = !survey.has_renamed;
         // Unreadable manifests may be removed individually, because that deletes no chunks.
         let (removed, is_readable) = (&plan.pruned.removed, |id: &String| {
             survey.get(id).is_some() || survey.missing().any(|missing| missing == id)
         });
-        let gives_up = !removed.is_empty() && !removed.iter().any(is_readable);
+        let removes_only_unreadable = !removed.is_empty() && !removed.iter().any(is_readable);
         for unread in survey
             .unread
             .iter()
             .filter(|unread| !plan.pruned.removed.contains(&unread.id))
         {
-            is_all_known = false;
-            if !gives_up && !matches!(unread.error, Error::Damaged { .. } | Error::TooLarge { .. })
+            knows_all_references = false;
+            if !removes_only_unreadable
+                && !matches!(unread.error, Error::Damaged { .. } | Error::TooLarge { .. })
             {
                 let (id, reason) = (unread.id.clone(), unread.error.to_string());
                 return Err(Error::Unknown { id, reason });
             }
         }
-        let (mut needed, mut stale) = (plan.add_records(&survey)?, survey.findings.trials.clone());
+        let (mut needed, mut stale_trials) =
+            (plan.add_records(&survey)?, survey.findings.trials.clone());
         for backup in &survey.backups {
             let manifest = self.manifest(&backup.id).await?;
             if plan.pruned.removed.contains(&backup.id) {
                 plan.released.extend(manifest.chunks());
             } else {
                 needed.extend(manifest.chunks());
-                stale.remove(&backup.checksum);
+                stale_trials.remove(&backup.checksum);
                 plan.pruned.kept += 1;
             }
         }
         // Keep the chunks of renamed and corrupt manifests, which may yet be repaired.
-        let unopened = survey
+        let undecoded_ids = survey
             .unread
             .iter()
             .map(|unread| &unread.id)
             .chain(&survey.strays);
-        let unopened = Vec::from_iter(unopened.filter(|id| !plan.pruned.removed.contains(id)));
-        for id in unopened {
+        let undecoded_ids =
+            Vec::from_iter(undecoded_ids.filter(|id| !plan.pruned.removed.contains(id)));
+        for id in undecoded_ids {
             needed.extend(self.scan_chunk_ids(id).await?);
         }
-        plan.notes.trials = stale.into_keys().map(|id| (id, None)).collect();
-        let mut hurt = survey.findings.hurt.clone();
+        plan.notes.trials = stale_trials.into_keys().map(|id| (id, None)).collect();
+        let mut deleted_damaged_chunks = survey.findings.hurt.clone();
         for (id, metadata) in &survey.listed {
             // Treat a chunk as an orphan only if all references are known. The unreadable part of a manifest may refer
             // to it.
-            let is_orphan = is_all_known && is_left(metadata.written);
+            let is_orphan = knows_all_references && is_abandoned(metadata.written);
             if !needed.contains(id) && (plan.released.contains(id) || is_orphan) {
                 plan.files.push(chunk_path(*id));
                 plan.pruned.freed_bytes += metadata.bytes;
             } else {
-                hurt.remove(id);
+                deleted_damaged_chunks.remove(id);
             }
         }
         if !has_removed {
             plan.check_has_manifests(&survey, self.location())?;
         }
-        plan.notes.chunks = hurt.into_iter().map(|id| (id, false)).collect();
-        for draft in drafts
+        plan.notes.chunks = deleted_damaged_chunks
             .into_iter()
-            .filter(|draft| is_idle || is_old(draft.written))
+            .map(|id| (id, false))
+            .collect();
+        for temp_file in temp_files
+            .into_iter()
+            .filter(|temp_file| is_idle || is_old(temp_file.written))
         {
-            plan.files.push(draft.path);
-            plan.pruned.freed_bytes += draft.bytes;
+            plan.files.push(temp_file.path);
+            plan.pruned.freed_bytes += temp_file.bytes;
         }
         Ok(plan)
     }
@@ -289,11 +302,11 @@ impl Repository {
         }
         let survey = self.survey_of(ids, published).await?;
         if let Some(file) = &survey.vanished {
-            let words = format!(
+            let message = format!(
                 "nothing was removed, because {file} is listed but cannot be found: try again, or remove special \
                  characters from its name"
             );
-            return Err(self.store.failed(words));
+            return Err(self.store.failed(message));
         }
         Ok(survey)
     }
@@ -303,11 +316,11 @@ impl Repository {
     /// A prune removes the test result along with the backup, so a directory that it emptied does not trigger this
     /// check.
     async fn check_mounted(&self, survey: &Survey) -> Result<(), Error> {
-        let mut gone = survey.findings.trials.clone();
+        let mut unmatched_trials = survey.findings.trials.clone();
         for backup in &survey.backups {
-            gone.remove(&backup.checksum);
+            unmatched_trials.remove(&backup.checksum);
         }
-        if gone.is_empty() {
+        if unmatched_trials.is_empty() {
             return Ok(());
         }
         let empty = self.store.empty_folder(BACKUPS, may_hold_manifests).await?;
@@ -324,8 +337,8 @@ impl Repository {
         {
             return Ok(false);
         }
-        let added = path.rsplit_once(EXTENSION).map(|parts| parts.1);
-        if added.is_some_and(|suffix| COMPRESSED.contains(&suffix)) {
+        let extra_suffix = path.rsplit_once(EXTENSION).map(|parts| parts.1);
+        if extra_suffix.is_some_and(|suffix| COMPRESSED.contains(&suffix)) {
             return Ok(true);
         }
         match self.store.get(path, MAX_MANIFEST_BYTES).await {
@@ -333,32 +346,32 @@ impl Repository {
                 let body = envelope(None, path, path).body(&bytes);
                 Ok(!matches!(body, Err(Error::Damaged { .. })))
             }
-            Err(Error::Unreadable { .. }) => Ok(added.is_some()),
+            Err(Error::Unreadable { .. }) => Ok(extra_suffix.is_some()),
             Err(error) if error.is_of_a_file() => Ok(false),
             Err(error) => Err(error),
         }
     }
 
     /// Lists unfinished temporary files. S3 has none.
-    async fn drafts(&self) -> Result<Vec<FileMetadata>, Error> {
+    async fn temp_files(&self) -> Result<Vec<FileMetadata>, Error> {
         let is_ours = |path: &str| {
             parse_chunk_path(path).is_some()
                 || path.ends_with(EXTENSION)
                 || path.ends_with(RECORD_EXTENSION)
                 || [MARKER, FINDINGS, COMPLETE].contains(&path)
         };
-        let is_draft = |file: &FileMetadata| temp_file_target(&file.path).is_some_and(is_ours);
-        let mut drafts = self.store.list_top().await?;
-        drafts.retain(is_draft);
+        let is_temp_file = |file: &FileMetadata| temp_file_target(&file.path).is_some_and(is_ours);
+        let mut temp_files = self.store.list_top().await?;
+        temp_files.retain(is_temp_file);
         if let Location::Folder(_) = self.location() {
             for folder in [BACKUPS, CHUNKS, PUBLISHED] {
                 let mut files = self.store.list(folder);
                 while let Some(file) = files.try_next().await? {
-                    drafts.extend(Some(file).filter(is_draft));
+                    temp_files.extend(Some(file).filter(is_temp_file));
                 }
             }
         }
-        Ok(drafts)
+        Ok(temp_files)
     }
 }
 

@@ -54,7 +54,7 @@ impl Survey {
         self.published.missing.iter().map(|(id, _)| id)
     }
 
-    /// Stops counting backups as missing if their absence has an explanation.
+    /// Stops counting a backup as missing if its manifest was moved, or was pruned by a release that keeps no records.
     pub(crate) fn find_obsolete_records(&mut self) {
         for (id, record) in std::mem::take(&mut self.published.missing) {
             match record {
@@ -68,11 +68,13 @@ impl Survey {
         let was_moved = self.backups.iter().any(|backup| {
             backup.checksum == record.manifest && !self.published.ids.contains(&backup.id)
         });
-        let mut own = record
+        let mut unshared_chunks = record
             .chunks
             .intersection(&self.published.unshared)
             .peekable();
-        let was_pruned = own.peek().is_some() && own.all(|chunk| !self.listed.contains_key(chunk));
+        // If every chunk that only missing backups used is gone too, a prune removed the backup.
+        let was_pruned = unshared_chunks.peek().is_some()
+            && unshared_chunks.all(|chunk| !self.listed.contains_key(chunk));
         was_moved || was_pruned
     }
 

@@ -68,32 +68,32 @@ impl Repository {
     pub(crate) async fn read_back(
         &self,
         survey: &Survey,
-        how: ReadBack,
+        extent: ReadBack,
     ) -> Result<BTreeSet<Hash>, Error> {
-        let (known, all) = (
+        let (known_damaged, all) = (
             &survey.findings.hurt,
             BTreeSet::from_iter(survey.listed.keys().copied()),
         );
-        let how = if survey.findings.has_gaps {
+        let extent = if survey.findings.has_gaps {
             ReadBack::All
         } else {
-            how
+            extent
         };
-        let (mut turn, next) = next_pass(survey, how);
-        turn.extend(oldest_of_each_size(survey));
-        let rest = &all - &turn;
-        let mut chunks = self.read_each(turn, &drop).await?;
+        let (mut due, next) = next_pass(survey, extent);
+        due.extend(oldest_of_each_size(survey));
+        let rest = &all - &due;
+        let mut chunks = self.read_each(due, &drop).await?;
         // Corruption and lifecycle rules rarely affect only one file, so new damage triggers a check of all chunks.
-        let has_news = chunks
+        let has_new_damage = chunks
             .iter()
-            .any(|(id, is_hurt)| *is_hurt && !known.contains(id));
-        let has_read_all = has_news || rest.is_empty();
-        if has_news {
+            .any(|(id, is_damaged)| *is_damaged && !known_damaged.contains(id));
+        let has_read_all = has_new_damage || rest.is_empty();
+        if has_new_damage {
             chunks.extend(self.read_each(rest, &drop).await?);
         }
-        let unread = known.iter().filter(|id| !chunks.contains_key(id));
+        let unread = known_damaged.iter().filter(|id| !chunks.contains_key(id));
         let found = chunks.iter().filter(|entry| *entry.1).map(|entry| entry.0);
-        let hurt = unread.chain(found).copied().collect();
+        let damaged = unread.chain(found).copied().collect();
         // Ignore errors: this backup rewrites damaged chunks anyway, and fails later if the store is unwritable.
         let _unsaved = self
             .update_findings(FindingsUpdate {
@@ -103,14 +103,14 @@ impl Repository {
                 ..FindingsUpdate::default()
             })
             .await;
-        Ok(hurt)
+        Ok(damaged)
     }
 }
 
 /// Returns the chunks to verify in this pass, and the first chunk of the next pass.
-fn next_pass(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
+fn next_pass(survey: &Survey, extent: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
     let total: u64 = survey.listed.values().map(|chunk| chunk.bytes).sum();
-    let mut left = match how {
+    let mut remaining_bytes = match extent {
         ReadBack::Little => MIN_PASS_BYTES,
         ReadBack::Turn => MIN_PASS_BYTES.max(total.div_ceil(MAX_PASSES)),
         ReadBack::All => u64::MAX,
@@ -124,10 +124,10 @@ fn next_pass(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
         .range(first..)
         .chain(survey.listed.range(..first))
     {
-        if left == 0 {
+        if remaining_bytes == 0 {
             return (chunks, Some(*id));
         }
-        left = left.saturating_sub(metadata.bytes);
+        remaining_bytes = remaining_bytes.saturating_sub(metadata.bytes);
         chunks.insert(*id);
     }
     (chunks, None)

@@ -83,15 +83,15 @@ fn bucket_from_variables(
         .with_bucket_name(name)
         .with_allow_http(is_plain);
 
-    let to_source = transport(Proxies::for_credentials(variables));
-    let to_source = RetryClient::new(to_source, None, timeout);
-    let credentials = Credentials::new(builder.clone().with_http_connector(to_source));
+    let credentials_client = transport(Proxies::for_credentials(variables));
+    let credentials_client = RetryClient::new(credentials_client, None, timeout);
+    let credentials = Credentials::new(builder.clone().with_http_connector(credentials_client));
     let credentials = Arc::new(credentials);
-    let to_bucket = transport(Proxies::for_bucket(variables));
-    let to_bucket = RetryClient::new(to_bucket, Some(Arc::clone(&credentials)), timeout);
+    let bucket_client = transport(Proxies::for_bucket(variables));
+    let bucket_client = RetryClient::new(bucket_client, Some(Arc::clone(&credentials)), timeout);
     Ok(builder
         .with_credentials(credentials)
-        .with_http_connector(to_bucket))
+        .with_http_connector(bucket_client))
 }
 
 fn configured(variables: &Variables) -> AmazonS3Builder {
@@ -100,8 +100,8 @@ fn configured(variables: &Variables) -> AmazonS3Builder {
         ..RetryConfig::default()
     });
     // Object Lock requires a checksum. SHA-256 is free, because the signature needs it too.
-    let wanted = variables.get("AWS_REQUEST_CHECKSUM_CALCULATION");
-    if !wanted.is_some_and(|value| value.eq_ignore_ascii_case("when_required")) {
+    let checksum_mode = variables.get("AWS_REQUEST_CHECKSUM_CALCULATION");
+    if !checksum_mode.is_some_and(|value| value.eq_ignore_ascii_case("when_required")) {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
     for (name, value) in variables.aws_variables() {

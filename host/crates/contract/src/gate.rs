@@ -3,8 +3,8 @@
 //! A gated feature is one that older nodes could not read or would compute differently. Use these gates instead of
 //! comparing epoch numbers.
 //!
-//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. An engine *epoch* is a numbered,
-//! immutable set of rules for running plugins, under which old logs replay identically.
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically.
 
 /// A feature that is available from a certain engine epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,8 +34,8 @@ impl Gate {
     }
 }
 
-/// Returns true for the only epoch of release 461fb13, whose logs may still use that release's formats. The directory
-/// has no epoch, and uses the number 0.
+/// Returns true for epoch 1, the only epoch of the first release (commit 461fb13). Logs in this epoch may still use
+/// that release's formats. The cluster directory has no epoch, and uses the number 0.
 pub const fn is_first_epoch(epoch: u32) -> bool {
     epoch == 1
 }

@@ -126,7 +126,7 @@ impl Message {
     /// # Errors
     /// Fails if a machine with this schema cannot send the message.
     pub fn check(&self, schema: Option<&Schema>) -> Result<&str, SendError> {
-        let shown = |name: &[u8]| text(name, 2 * MAX_LINK_NAME_BYTES);
+        let shown = |name: &[u8]| truncated_text(name, 2 * MAX_LINK_NAME_BYTES);
         let callback = self.callback.as_ref().map(|callback| &callback.command[..]);
         let largest = self.command.len().max(callback.map_or(0, <[u8]>::len));
         if largest > MAX_MESSAGE_BYTES {
@@ -209,7 +209,7 @@ impl MessageAnswer {
         let reason = reason.as_ref();
         Self {
             outcome,
-            reason: text(reason, MAX_ANSWER_BYTES),
+            reason: truncated_text(reason, MAX_ANSWER_BYTES),
             truncated: reason.len() > MAX_ANSWER_BYTES,
             ..Self::default()
         }
@@ -225,7 +225,7 @@ impl MessageAnswer {
                 _ => format!("the server has answered {status}"),
             },
             status,
-            body: text(body, MAX_ANSWER_BYTES),
+            body: truncated_text(body, MAX_ANSWER_BYTES),
             truncated: body.len() > MAX_ANSWER_BYTES,
         }
     }
@@ -254,7 +254,7 @@ impl MessageAnswer {
     }
 }
 
-fn text(bytes: &[u8], max_bytes: usize) -> String {
+fn truncated_text(bytes: &[u8], max_bytes: usize) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(max_bytes)]).into_owned()
 }
 

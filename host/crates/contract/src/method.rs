@@ -36,9 +36,12 @@ pub struct Origin {
 
 impl Origin {
     /// Creates the origin of clients' commands, given each command's caller in order.
-    pub fn of_clients<'a>(stream: u32, each: impl IntoIterator<Item = Option<&'a [u8]>>) -> Self {
+    pub fn of_clients<'a>(
+        stream: u32,
+        callers: impl IntoIterator<Item = Option<&'a [u8]>>,
+    ) -> Self {
         let mut clients: Vec<(usize, Option<Vec<u8>>)> = Vec::new();
-        for (position, client) in each.into_iter().enumerate() {
+        for (position, client) in callers.into_iter().enumerate() {
             match clients.last_mut() {
                 Some((end, last)) if last.as_deref() == client => *end += 1,
                 _ => clients.push((position + 1, client.map(<[u8]>::to_vec))),
@@ -94,8 +97,11 @@ impl Ending {
     /// Decodes a query's error from a machine with methods. `query` has no status, so a prefix encodes it. The prefixes
     /// are readable text because earlier releases show them as part of a refusal.
     pub fn of_query(bytes: Bytes) -> Self {
-        let behind = |mark: &[u8]| bytes.starts_with(mark).then(|| bytes.slice(mark.len()..));
-        match (behind(b"\x02not yet: "), behind(b"\x03bad call: ")) {
+        let after_prefix = |mark: &[u8]| bytes.starts_with(mark).then(|| bytes.slice(mark.len()..));
+        match (
+            after_prefix(b"\x02not yet: "),
+            after_prefix(b"\x03bad call: "),
+        ) {
             (Some(topic), _) if is_topic(&topic) => Self::NotYet(topic),
             (_, Some(words)) => Self::BadCall(words),
             _ => Self::Refused(bytes),
@@ -154,22 +160,22 @@ pub fn read_returns(
 ) -> Result<Vec<Returned>, FrameError> {
     let mut reader = Reader::new(frame);
     let outcomes = reader.u32()?;
-    let totals_mismatch = FrameError::Count { outcomes, commands };
+    let count_mismatch = FrameError::Count { outcomes, commands };
     let mut all: Vec<Returned> = Vec::with_capacity(commands);
     for ordinal in 0..outcomes as usize {
         if ordinal == commands || all.last().is_some_and(|returned| returned.needs_undo) {
-            return Err(totals_mismatch);
+            return Err(count_mismatch);
         }
-        all.push(read_one(frame, &mut reader, ordinal, limits)?);
+        all.push(read_outcome(frame, &mut reader, ordinal, limits)?);
     }
     if all.len() < commands && !all.last().is_some_and(|returned| returned.needs_undo) {
-        return Err(totals_mismatch);
+        return Err(count_mismatch);
     }
     reader.end()?;
     Ok(all)
 }
 
-fn read_one(
+fn read_outcome(
     frame: &Bytes,
     reader: &mut Reader<'_>,
     ordinal: usize,
@@ -206,7 +212,7 @@ fn read_effects(
     limits: &Limits,
 ) -> Result<Vec<Effect>, FrameError> {
     let (mut effects, mut total) = (Vec::new(), 0);
-    let mut counted = |reader: &mut Reader<'_>, overhead| {
+    let mut read_counted = |reader: &mut Reader<'_>, overhead| {
         let bytes = reader.bytes()?;
         total += bytes.len() as u64 + overhead;
         check_reply_size(total, limits.reply_bytes).map(|()| frame.slice_ref(bytes))
@@ -214,28 +220,28 @@ fn read_effects(
     for _ in 0..reader.u32()? {
         effects.push(match reader.array()? {
             [0] => {
-                let topic = counted(reader, EFFECT_OVERHEAD)?;
+                let topic = read_counted(reader, EFFECT_OVERHEAD)?;
                 if !is_topic(&topic) {
                     return Err(FrameError::Topic { ordinal });
                 }
-                let data = counted(reader, 0)?;
+                let data = read_counted(reader, 0)?;
                 Effect::Emit { topic, data }
             }
             [1] => Effect::Set {
                 // A guest distinguishes timers from clients' commands by a non-zero due time.
                 due: u64::from_le_bytes(reader.array()?).max(1),
-                command: counted(reader, EFFECT_OVERHEAD)?,
+                command: read_counted(reader, EFFECT_OVERHEAD)?,
             },
             [2] => Effect::Cancel {
-                command: counted(reader, EFFECT_OVERHEAD)?,
+                command: read_counted(reader, EFFECT_OVERHEAD)?,
             },
             [3] => Effect::Send(Message {
-                link: counted(reader, EFFECT_OVERHEAD)?,
-                command: counted(reader, 0)?,
+                link: read_counted(reader, EFFECT_OVERHEAD)?,
+                command: read_counted(reader, 0)?,
                 callback: match reader.array()? {
                     [0] => None,
                     [when @ (1 | 2)] => Some(Callback {
-                        command: counted(reader, 0)?.to_vec(),
+                        command: read_counted(reader, 0)?.to_vec(),
                         takes_success: when == 2,
                     }),
                     _ => return Err(FrameError::Effect { ordinal, kind: 3 }),

@@ -1,8 +1,8 @@
 //! Schema changes: converts rows into shadow tables, and switches to them atomically (docs/internals/design-tables.md).
 //!
-//! [`Target::step`] converts a batch while the old plugin serves, and [`Target::finish`] converts the rest and switches.
-//! [`start()`] does both if nobody has, so no plugin ever starts on rows of another schema. All functions are
-//! deterministic. After an error the caller must discard the rows, which are cheap to copy beforehand.
+//! [`Target::step`] converts a batch while the old plugin serves, and [`Target::finish`] converts the rest and
+//! switches. [`start()`] completes any outstanding conversion, so no plugin ever starts on rows of another schema. All
+//! functions are deterministic. After an error the caller must discard the rows, which are cheap to copy beforehand.
 //!
 //! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
 //! releases. A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic

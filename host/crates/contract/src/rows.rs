@@ -1,7 +1,8 @@
 //! The rows of a machine's tables, as a value that is cheap to copy (docs/internals/design-tables.md).
 //!
-//! Recent writes are in a persistent map, above a [`Tree`] that never changes. A copy is therefore all that an image, an
-//! undo or a query needs. No answer depends on which rows are in the tree.
+//! Recent writes are in a persistent (structurally shared) map, on top of an immutable [`Tree`] on disk. Taking an
+//! image, undoing a command and running a query therefore need only a clone. Results never depend on which rows have
+//! been flushed to the tree.
 //!
 //! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
 //! releases. An *image* is a memory snapshot of a plugin instance between two calls.
@@ -54,7 +55,8 @@ pub struct Rows {
     /// The host's tables for schema changes.
     internal: Map<String, Table>,
     migration: Arc<MigrationState>,
-    /// Set only on the copy that a temporary instance gets, and never saved.
+    /// The tables and indexes that a schema change has not built yet. Set only for the temporary instance that converts
+    /// rows, and never saved.
     unavailable: Arc<[String]>,
     /// The id of the next table. None is used twice, so the rows of a cleared table need not be deleted.
     next_id: u64,
@@ -170,6 +172,7 @@ impl Rows {
         if !change.is_new {
             self.look_for_gaps(name, key)?;
         }
+        // A flush moves the row into the tree, so its deletion then needs a tombstone.
         change.is_new &= !self.spill_if_due()?;
         self.recent.set(storage_key, change);
         self.set_table(name, Some(table).filter(|table| table.rows() > 0));
@@ -290,6 +293,7 @@ impl Rows {
         }
         table.add(name, key, &row)?;
         let needed = self.bytes.saturating_sub(before) + table.bytes;
+        // A write that does not grow the tables is allowed even if they already exceed the limit.
         if needed > limit.max(self.bytes) {
             return Err(RowsError::Full { needed, limit });
         }
@@ -332,6 +336,7 @@ impl Rows {
                 None => tables.insert_mut(name.to_owned(), table),
             }
         } else if tables.remove_mut(name) && self.is_empty() {
+            // The last table is gone, so drop the tree and its files.
             *self = Self {
                 accesses: self.accesses,
                 ..Self::new(self.store.take())

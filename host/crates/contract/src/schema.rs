@@ -111,7 +111,9 @@ pub enum SchemaError {
          A-Z 0-9 _`, not starting with a digit"
     )]
     Name(String),
-    #[error("{0:?} is declared twice: give each method, and each parameter of a method, a unique name")]
+    #[error(
+        "{0:?} is declared twice: give each method, and each parameter of a method, a unique name"
+    )]
     Twice(String),
     #[error("{0:?} is not a valid topic: expected printable text of 1 to {max} bytes", max = crate::MAX_TOPIC_BYTES)]
     Topic(String),
@@ -182,7 +184,9 @@ impl Schema {
 
     /// The method of this name, of any kind.
     pub fn method(&self, name: &[u8]) -> Option<&Method> {
-        self.methods.iter().find(|method| method.name.as_bytes() == name)
+        self.methods
+            .iter()
+            .find(|method| method.name.as_bytes() == name)
     }
 
     /// The commands and queries.
@@ -211,8 +215,8 @@ fn check_names<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), Schema
         let is_word = name
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        let begins_well = name.starts_with(|first: char| !first.is_ascii_digit());
-        if !is_word || !begins_well || name.len() > MAX_NAME_BYTES {
+        let has_valid_start = name.starts_with(|first: char| !first.is_ascii_digit());
+        if !is_word || !has_valid_start || name.len() > MAX_NAME_BYTES {
             return Err(SchemaError::Name(truncate_name(name)));
         }
         if !seen.insert(name) {
@@ -267,19 +271,19 @@ impl Method {
 }
 
 impl Method {
-    /// Formats the method's signature, using `inner` to name its types.
-    fn signature(&self, inner: &mut dyn FnMut(&Type) -> String) -> String {
+    /// Formats the method's signature, using `type_name` to name its types.
+    fn signature(&self, type_name: &mut dyn FnMut(&Type) -> String) -> String {
         let Some(params) = &self.params else {
             return format!("{}(...)", self.name);
         };
         let shown = |param: &Parameter| {
             let mark = if param.optional { "?" } else { "" };
-            format!("{}{mark}: {}", param.name, inner(&param.shape))
+            format!("{}{mark}: {}", param.name, type_name(&param.shape))
         };
         let params = Vec::from_iter(params.iter().map(shown)).join(", ");
         match self.result.primitive {
             Some(Primitive::Null) => format!("{}({params})", self.name),
-            _ => format!("{}({params}) -> {}", self.name, inner(&self.result)),
+            _ => format!("{}({params}) -> {}", self.name, type_name(&self.result)),
         }
     }
 }
@@ -355,7 +359,10 @@ mod tests {
         ] {
             assert_eq!(refusal(&arguments).as_deref(), Some(said));
         }
-        assert!(refusal(&json!({})).is_some_and(|message| message.contains("needs the argument `lines`")));
+        assert!(
+            refusal(&json!({}))
+                .is_some_and(|message| message.contains("needs the argument `lines`"))
+        );
     }
 
     #[test]

@@ -76,9 +76,9 @@ pub(crate) struct Anchor {
     /// The slot written last.
     latest: u64,
     /// The last synced slot. It is never overwritten until another slot has been synced.
-    durable: u64,
+    synced_slot: u64,
     synced: DurableCommit,
-    found: SlotDamage,
+    slot_damage: SlotDamage,
 }
 
 /// Damage that was found when the file was opened.
@@ -129,11 +129,11 @@ impl Anchor {
             identity,
             counter: 0,
             latest: 0,
-            durable: 0,
+            synced_slot: 0,
             synced: DurableCommit::nothing(),
-            found: SlotDamage::default(),
+            slot_damage: SlotDamage::default(),
         };
-        anchor.fill(DurableCommit::nothing())?;
+        anchor.write_all_slots(DurableCommit::nothing())?;
         disk.rename(temporary, path).map_err(io_error(context))
     }
 
@@ -147,18 +147,18 @@ impl Anchor {
                 "the anchor file has {len} bytes, expected {FILE_BYTES}"
             )));
         }
-        let (mut newest, mut found) = (None, SlotDamage::default());
+        let (mut newest, mut slot_damage) = (None, SlotDamage::default());
         for slot in 0..SLOTS {
             let mut bytes = [0; SLOT_BYTES];
             file.read_at(slot_offset(slot), &mut bytes)
                 .map_err(io_error(context))?;
-            let sound: Vec<Record> = bytes
+            let valid_records: Vec<Record> = bytes
                 .chunks(COPY_BYTES)
                 .filter_map(Record::decode)
                 .collect();
-            found.damage |= sound.len() < SLOT_BYTES / COPY_BYTES;
-            found.lost_slot |= sound.is_empty();
-            let of_slot = sound.into_iter().map(|record| (slot, record));
+            slot_damage.damage |= valid_records.len() < SLOT_BYTES / COPY_BYTES;
+            slot_damage.lost_slot |= valid_records.is_empty();
+            let of_slot = valid_records.into_iter().map(|record| (slot, record));
             newest = newest
                 .into_iter()
                 .chain(of_slot)
@@ -173,9 +173,9 @@ impl Anchor {
             identity: record.identity,
             counter: record.counter,
             latest: slot,
-            durable: slot,
+            synced_slot: slot,
             synced: record.synced,
-            found,
+            slot_damage,
         })
     }
 
@@ -190,20 +190,21 @@ impl Anchor {
     pub(crate) fn claim(&self) -> Claim {
         Claim {
             synced: self.synced,
-            later: self.found.lost_slot,
+            later: self.slot_damage.lost_slot,
         }
     }
 
     /// Moves the anchor to the last commit found at startup, and overwrites damaged slots. Writes even if the commit is
     /// unchanged, because after a failed sync the record may exist only in the page cache.
     pub(crate) fn renew(&mut self, last: DurableCommit) -> Result<(), LogError> {
-        match std::mem::take(&mut self.found).damage {
-            true => self.fill(last),
+        match std::mem::take(&mut self.slot_damage).damage {
+            true => self.write_all_slots(last),
             false => self.write(last),
         }
     }
 
-    fn fill(&mut self, synced: DurableCommit) -> Result<(), LogError> {
+    /// Records `synced` in every slot, syncing after each write.
+    fn write_all_slots(&mut self, synced: DurableCommit) -> Result<(), LogError> {
         (0..SLOTS).try_for_each(|_| self.write(synced))
     }
 
@@ -211,7 +212,7 @@ impl Anchor {
     pub(crate) fn write(&mut self, synced: DurableCommit) -> Result<(), LogError> {
         self.write_unsynced(synced)?;
         self.file.sync().map_err(io_error("writing the anchor"))?;
-        self.durable = self.latest;
+        self.synced_slot = self.latest;
         self.synced = synced;
         Ok(())
     }
@@ -231,7 +232,7 @@ impl Anchor {
         let mut record = record.encode();
         record.resize(COPY_BYTES, 0);
         let next = (self.latest + 1) % SLOTS;
-        let slot = match next == self.durable {
+        let slot = match next == self.synced_slot {
             true => (next + 1) % SLOTS,
             false => next,
         };
@@ -247,8 +248,8 @@ pub(crate) fn format_of(file: &dyn File) -> std::io::Result<Option<u32>> {
     let mut bytes = vec![0; file.len()?.min(FILE_BYTES) as usize];
     file.read_at(0, &mut bytes)?;
     let copies = || bytes.chunks(COPY_BYTES);
-    let sound = copies().filter_map(Record::decode);
-    if let Some(format) = sound.map(|record| record.identity.format).max() {
+    let valid_records = copies().filter_map(Record::decode);
+    if let Some(format) = valid_records.map(|record| record.identity.format).max() {
         return Ok(Some(format));
     }
     // A later format may use another record layout. Corruption would not put the same small number in every record.

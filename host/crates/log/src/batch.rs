@@ -46,8 +46,10 @@ enum Staged {
     Hosted(Hosted),
 }
 
+/// The staged state of a replica that this node stores.
 #[derive(Debug, Clone, Copy)]
 struct Hosted {
+    /// The index of the configuration entry that added the replica to its group.
     born: Index,
     hard_state: HardState,
     applied: Index,
@@ -111,7 +113,7 @@ impl<'a> Batch<'a> {
             } => self.append(group, *hard_state, entries),
             WriteKind::Compact { floor } => self.compact(group, floor),
             WriteKind::Install { hard_state, floor } => self.install(group, *hard_state, floor),
-            // Already staged with the hints, which precede the writes.
+            // The store passes applied indexes to `applied` before it pushes any write.
             WriteKind::Applied { .. } => Ok(()),
             WriteKind::Remove => self.remove(group),
             WriteKind::KnownIn { term } => {
@@ -121,6 +123,8 @@ impl<'a> Batch<'a> {
         }
     }
 
+    /// Stages the creation of a replica that was added to its group at index `born`. A replica that was removed from
+    /// this node must not return, because its votes are forgotten.
     fn host(&mut self, group: GroupId, floor: &Floor, born: Index) -> Result<(), LogError> {
         let hard_state = match self.staged(group) {
             Staged::Hosted(hosted) if hosted.born == born => {

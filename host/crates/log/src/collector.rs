@@ -44,7 +44,7 @@ pub(crate) struct Collector {
     /// The value of `stored_bytes` at which the groups are next checked for garbage.
     next_check: u64,
     /// The number of commits remaining before the next slice.
-    rest: usize,
+    commits_until_slice: usize,
 }
 
 /// The garbage collection work for the next commit.
@@ -65,7 +65,7 @@ impl Collector {
             peak_bytes: 0,
             garbage_bytes,
             next_check: garbage_bytes,
-            rest: 0,
+            commits_until_slice: 0,
         }
     }
 
@@ -83,12 +83,12 @@ impl Collector {
         self.peak_bytes = self.stored_bytes;
     }
 
-    /// Selects the groups whose rewrite, within `room` bytes, shrinks the file most. Returns `None` if the gain is less
-    /// than `min_bytes` or less than a slice.
+    /// Selects the groups whose rewrite, within `max_rewrite_bytes`, shrinks the file most. Returns `None` if the gain
+    /// is less than `min_bytes` or less than a slice.
     pub(crate) fn select_groups_to_rewrite(
         &self,
         index: &LogIndex,
-        room: u64,
+        max_rewrite_bytes: u64,
         min_bytes: u64,
     ) -> Option<Vec<GroupId>> {
         let mut oldest: Vec<_> = index.oldest_commits().collect();
@@ -96,6 +96,9 @@ impl Collector {
         let mut seen = BTreeSet::new();
         oldest.retain(|(_, group)| seen.insert(*group));
         let mut commits = self.commits.iter().peekable();
+        // Try rewriting the `count` oldest groups, for each count. That frees all commits before the next group's
+        // oldest commit, at the cost of a new copy of the live records. `best` is the gain and count of the best
+        // choice.
         let (mut below, mut cost, mut best) = (0_u64, 0, (0, 0));
         for count in 0..=oldest.len() {
             let pin = oldest.get(count);
@@ -109,7 +112,7 @@ impl Collector {
                 best = (gain, count);
             }
             cost += pin.map_or(0, |(_, group)| index.live_bytes(*group));
-            if cost > room {
+            if cost > max_rewrite_bytes {
                 break;
             }
         }
@@ -124,15 +127,15 @@ impl Collector {
         self.commits.push_back((commit, bytes));
         self.stored_bytes += bytes;
         self.peak_bytes = self.peak_bytes.max(self.stored_bytes);
-        self.rest = self.rest.saturating_sub(1);
+        self.commits_until_slice = self.commits_until_slice.saturating_sub(1);
     }
 
-    /// Records that the rows below `cut` were deleted.
-    pub(crate) fn deleted_below(&mut self, cut: u64) {
+    /// Records that the rows below `cutoff` were deleted.
+    pub(crate) fn deleted_below(&mut self, cutoff: u64) {
         while self
             .commits
             .front()
-            .is_some_and(|(commit, _)| *commit < cut)
+            .is_some_and(|(commit, _)| *commit < cutoff)
             && let Some((_, bytes)) = self.commits.pop_front()
         {
             self.stored_bytes -= bytes;
@@ -149,36 +152,39 @@ impl Collector {
     /// concurrent reader still finds the rows that the index refers to. The anchored commit is kept for the check at
     /// startup.
     ///
-    /// If `is_short` reports low disk space, deletion is not sliced: proposals are refused then, so no further commits
+    /// If `is_disk_low` returns true, deletion is not sliced: proposals are refused then, so no further commits
     /// would arrive.
     pub(crate) fn plan(
         &mut self,
         index: &LogIndex,
         anchored: u64,
-        is_short: impl Fn() -> bool,
+        is_disk_low: impl Fn() -> bool,
     ) -> Plan {
-        if self.stored_bytes < self.next_check || (self.rest > 0 && !is_short()) {
+        if self.stored_bytes < self.next_check || (self.commits_until_slice > 0 && !is_disk_low()) {
             return Plan::default();
         }
         let mut oldest: Vec<_> = index.oldest_commits().collect();
         oldest.sort_unstable();
         let pinned = oldest.first().map_or(anchored, |(commit, _)| *commit);
-        let cut = pinned.min(anchored);
+        let cutoff = pinned.min(anchored);
         let live: u64 = oldest
             .iter()
             .map(|(_, group)| index.live_bytes(*group))
             .sum();
         let garbage = self.stored_bytes.saturating_sub(live);
         let mut plan = Plan::default();
-        self.rest = 0;
-        if self.bytes_below(cut) >= self.garbage_bytes {
-            let slice = self.slice().filter(|end| *end < cut && !is_short());
-            self.rest = slice.map_or(0, |_| SLICE_COMMITS);
-            plan.delete_below = Some(slice.unwrap_or(cut));
+        self.commits_until_slice = 0;
+        if self.bytes_below(cutoff) >= self.garbage_bytes {
+            let slice = self.slice().filter(|end| *end < cutoff && !is_disk_low());
+            self.commits_until_slice = slice.map_or(0, |_| SLICE_COMMITS);
+            plan.delete_below = Some(slice.unwrap_or(cutoff));
         }
-        // Garbage that only awaits its slice does not justify a rewrite. With low disk space, a second copy of a group
-        // may not fit, so leave that case to `salvage`.
-        if self.rest == 0 && garbage > live.max(REBASE_FACTOR * self.garbage_bytes) && !is_short() {
+        // Garbage that the next slices will delete does not justify a rewrite. With low disk space, a second copy of a
+        // group may not fit, so leave that case to `reclaim_space`.
+        if self.commits_until_slice == 0
+            && garbage > live.max(REBASE_FACTOR * self.garbage_bytes)
+            && !is_disk_low()
+        {
             plan.rebase = self.groups_pinning_old_rows(index, &oldest, anchored);
         }
         self.next_check = match plan == Plan::default() {
@@ -188,14 +194,14 @@ impl Collector {
         plan
     }
 
-    /// Groups whose live sets begin in the older half of the rows, the oldest first.
+    /// Returns the groups that have live records in the older half of the rows, oldest first.
     fn groups_pinning_old_rows(
         &self,
         index: &LogIndex,
         oldest: &[(u64, GroupId)],
         anchored: u64,
     ) -> Vec<GroupId> {
-        let end = self.middle().min(anchored);
+        let end = self.middle_commit().min(anchored);
         let mut bytes = 0;
         let mut groups = Vec::new();
         for (_, group) in oldest.iter().take_while(|(commit, _)| *commit < end) {
@@ -211,29 +217,33 @@ impl Collector {
     /// Returns the first commit after the oldest slice.
     fn slice(&self) -> Option<u64> {
         let newest = self.commits.iter().rev().take(SLICE_COMMITS);
-        let max_bytes = SLICE_FACTOR * self.garbage_bytes + newest.map(|(_, own)| own).sum::<u64>();
+        let max_bytes = SLICE_FACTOR * self.garbage_bytes
+            + newest.map(|(_, commit_bytes)| commit_bytes).sum::<u64>();
         let mut bytes = 0;
-        let end = self.commits.iter().find(|(_, own)| {
+        let end = self.commits.iter().find(|(_, commit_bytes)| {
             let is_full = bytes >= max_bytes;
-            bytes += own;
+            bytes += commit_bytes;
             is_full
         });
         end.map(|(commit, _)| *commit)
     }
 
-    fn bytes_below(&self, cut: u64) -> u64 {
-        let below = self.commits.iter().take_while(|(commit, _)| *commit < cut);
+    fn bytes_below(&self, cutoff: u64) -> u64 {
+        let below = self
+            .commits
+            .iter()
+            .take_while(|(commit, _)| *commit < cutoff);
         below.map(|(_, bytes)| bytes).sum()
     }
 
     /// Returns the commit at the midpoint of the stored bytes.
-    fn middle(&self) -> u64 {
+    fn middle_commit(&self) -> u64 {
         let mut bytes = 0;
-        let middle = self.commits.iter().find(|(_, own)| {
-            bytes += own;
+        let middle_commit = self.commits.iter().find(|(_, commit_bytes)| {
+            bytes += commit_bytes;
             bytes * 2 >= self.stored_bytes
         });
-        middle.map_or(0, |(commit, _)| *commit)
+        middle_commit.map_or(0, |(commit, _)| *commit)
     }
 }
 

@@ -3,8 +3,7 @@
 //! All formats, including future ones, store their number in the same places: at the start of the log's identity, at
 //! byte 8 of each anchor record, and after the magic of a snapshot file.
 //!
-//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. The *anchor* is a separate small
-//! file that records the last durable write, to detect lost data.
+//! The *anchor* is a separate small file that records the last durable write, to detect lost data.
 
 use std::fmt;
 use std::io;
@@ -82,14 +81,15 @@ impl NewerSnapshot {
         file.read_at(0, &mut start).ok()?;
         let format = u32::from_le_bytes(*start.strip_prefix(&MAGIC)?.first_chunk()?);
         if format > LINKED_FORMAT {
-            let has_rotted = (1..=LINKED_FORMAT).any(|known| head_as(file, start, known).is_some());
-            return (!has_rotted).then_some(Self {
+            let is_number_corrupt =
+                (1..=LINKED_FORMAT).any(|known| decode_head_as(file, start, known).is_some());
+            return (!is_number_corrupt).then_some(Self {
                 part: "head",
                 found: format,
                 newest: LINKED_FORMAT,
             });
         }
-        let found = u32::from_le_bytes(*head_as(file, start, format)?.header.first_chunk()?);
+        let found = u32::from_le_bytes(*decode_head_as(file, start, format)?.header.first_chunk()?);
         (found > SNAPSHOT_FORMAT).then_some(Self {
             part: "header",
             found,
@@ -113,10 +113,14 @@ impl fmt::Display for NewerSnapshot {
 }
 
 /// Returns the head if its checksum matches when the format number is replaced by `format`.
-fn head_as(file: &dyn File, mut start: [u8; HEADER_START_BYTES], format: u32) -> Option<Head> {
+fn decode_head_as(
+    file: &dyn File,
+    mut start: [u8; HEADER_START_BYTES],
+    format: u32,
+) -> Option<Head> {
     start[MAGIC.len()..][..4].copy_from_slice(&format.to_le_bytes());
     let len = Head::encoded_len(&start).ok()?;
-    if !file.len().is_ok_and(|whole| whole >= len as u64) {
+    if !file.len().is_ok_and(|file_len| file_len >= len as u64) {
         return None;
     }
     let mut head = start.to_vec();

@@ -26,8 +26,8 @@ impl Identity {
     /// last.
     pub(crate) fn format_of(bytes: &[u8]) -> Option<u32> {
         let (covered, checksum) = bytes.split_last_chunk()?;
-        let is_sound = *checksum == crc32c::crc32c(covered).to_le_bytes();
-        Fields(covered).u32().ok().filter(|_| is_sound)
+        let checksum_matches = *checksum == crc32c::crc32c(covered).to_le_bytes();
+        Fields(covered).u32().ok().filter(|_| checksum_matches)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {

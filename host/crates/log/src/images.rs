@@ -228,8 +228,8 @@ impl SnapshotFiles {
         }
     }
 
-    /// Like [`finish_image`](Self::finish_image), for bytes that were added under the name `parts`. They must be
-    /// complete even if the image is here already. Calls `verified` before the file is renamed.
+    /// Like [`finish_image`](Self::finish_image), for bytes that were added under the temporary name `parts`. Those
+    /// bytes must be complete even if the image is already stored. Calls `verified` before the file is renamed.
     pub fn finish_image_from(
         &self,
         parts: &Digest,

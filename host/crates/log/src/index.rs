@@ -72,6 +72,7 @@ pub(crate) struct LogIndex {
 /// The eviction queue of cached payloads, oldest first.
 #[derive(Debug)]
 struct RecentEntries {
+    /// The group, index, commit and size of each cached payload.
     order: VecDeque<(GroupId, Index, u64, usize)>,
     bytes: usize,
     limit: usize,
@@ -144,7 +145,7 @@ impl LogIndex {
     fn replica(&mut self, group: GroupId, at: Location) -> &mut Replica {
         self.replicas
             .entry(group)
-            .or_insert_with(|| Box::new(Replica::unknown(at)))
+            .or_insert_with(|| Box::new(Replica::placeholder(at)))
     }
 
     fn cache_payload(&mut self, group: GroupId, index: Index, commit: u64, payload: Bytes) {
@@ -154,17 +155,24 @@ impl LogIndex {
         }
         self.recent.order.push_back((group, index, commit, size));
         self.recent.bytes += size;
-        self.set_recent(group, index, commit, Some(payload));
+        self.set_cached_payload(group, index, commit, Some(payload));
         while self.recent.bytes > self.recent.limit {
             let Some((group, index, commit, size)) = self.recent.order.pop_front() else {
                 break;
             };
             self.recent.bytes -= size;
-            self.set_recent(group, index, commit, None);
+            self.set_cached_payload(group, index, commit, None);
         }
     }
 
-    fn set_recent(&mut self, group: GroupId, index: Index, commit: u64, payload: Option<Bytes>) {
+    /// Sets or clears an entry's cached payload, unless another commit has since overwritten the entry.
+    fn set_cached_payload(
+        &mut self,
+        group: GroupId,
+        index: Index,
+        commit: u64,
+        payload: Option<Bytes>,
+    ) {
         let slot = self
             .replicas
             .get_mut(&group)
@@ -213,7 +221,7 @@ impl LogIndex {
 }
 
 impl Replica {
-    fn unknown(at: Location) -> Self {
+    fn placeholder(at: Location) -> Self {
         let floor = Floor {
             last: LogId::default(),
             configuration: Default::default(),
@@ -345,12 +353,12 @@ impl Replica {
         entries.chain(plugin.map(|plugin| (Attachment::Plugin(plugin), true)))
     }
 
-    /// Index of the first entry above the floor, whether there is one or not.
+    /// Returns the index after the floor, which is the first entry's index if the log is not empty.
     pub(crate) fn first(&self) -> Index {
         self.first
     }
 
-    /// Index of the last entry; the floor's if there is none.
+    /// Returns the index of the last entry, or of the floor if the log is empty.
     pub(crate) fn last(&self) -> Index {
         self.first + self.slots.len() as u64 - 1
     }

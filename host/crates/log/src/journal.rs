@@ -44,7 +44,9 @@ pub(crate) struct Frame<'a> {
 #[derive(Debug)]
 pub(crate) struct Journal {
     file: Box<dyn File>,
+    /// The store's random id.
     store: [u8; 16],
+    /// The capacity of the file.
     bytes: usize,
     /// The offset of the next frame.
     at: usize,
@@ -65,12 +67,12 @@ impl Journal {
         })
     }
 
-    /// Passes the consecutive commits starting at key `next` to `take`. Returns a description of the loss if a commit
+    /// Passes the consecutive commits from `next_key` on to `on_frame`. Returns a description of the loss if a commit
     /// follows a gap, since that proves that the missing commits were once durable.
     pub(crate) fn replay(
         &self,
-        mut next: u64,
-        mut take: impl FnMut(Frame<'_>),
+        mut next_key: u64,
+        mut on_frame: impl FnMut(Frame<'_>),
     ) -> Result<Option<String>, LogError> {
         let context = "reading the journal";
         let len = self.file.len().map_err(io_error(context))?;
@@ -81,13 +83,13 @@ impl Journal {
         for at in (0..bytes.len()).step_by(BLOCK_BYTES) {
             let block = &bytes[at..bytes.len().min(at + MAX_BYTES / MIN_FRAMES)];
             match Frame::decode(block, &self.store).map(|frame| (frame.synced.commit, frame)) {
-                Some((commit, frame)) if commit == next => {
-                    next = next.saturating_add(row_count(frame.stream.len()) as u64);
-                    take(frame);
+                Some((commit, frame)) if commit == next_key => {
+                    next_key = next_key.saturating_add(row_count(frame.stream.len()) as u64);
+                    on_frame(frame);
                 }
-                Some((commit, _)) if commit > next => {
+                Some((commit, _)) if commit > next_key => {
                     return Ok(Some(format!(
-                        "the journal contains commit {commit}, but the earlier commit {next} is missing"
+                        "the journal contains commit {commit}, but the earlier commit {next_key} is missing"
                     )));
                 }
                 _ => {}

@@ -1,7 +1,7 @@
 //! Settings of a store.
 //!
-//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
-//! table.
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. The *anchor* is a separate small file
+//! that records the last durable commit, to detect lost data.
 
 use coracle_proto::NodeId;
 

@@ -26,7 +26,7 @@ struct Names {
     /// The files opened or created through the overlay.
     files: BTreeMap<PathBuf, Arc<Layer>>,
     /// The underlying files that were removed or renamed in the overlay.
-    gone: BTreeSet<PathBuf>,
+    removed: BTreeSet<PathBuf>,
 }
 
 /// An underlying file and its modified pages.
@@ -40,7 +40,7 @@ struct Layer {
 struct Content {
     len: u64,
     /// The length of the underlying file's prefix that is still visible.
-    below_len: u64,
+    underlying_len: u64,
     pages: BTreeMap<u64, Box<[u8; PAGE_BYTES]>>,
 }
 
@@ -66,7 +66,7 @@ impl Overlay {
             return Ok(layer.clone());
         }
         let below = match self.0.below.open(path, false) {
-            Ok(file) if !names.gone.contains(path) => Some(file),
+            Ok(file) if !names.removed.contains(path) => Some(file),
             Ok(_) if create => None,
             Ok(_) => return Err(io::ErrorKind::NotFound.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound && create => None,
@@ -77,7 +77,7 @@ impl Overlay {
             below,
             content: Mutex::new(Content {
                 len,
-                below_len: len,
+                underlying_len: len,
                 pages: BTreeMap::new(),
             }),
         });
@@ -95,7 +95,7 @@ impl Disk for Overlay {
         let layer = self.layer(from, false)?;
         let mut names = self.names();
         names.files.remove(from);
-        names.gone.insert(from.to_owned());
+        names.removed.insert(from.to_owned());
         names.files.insert(to.to_owned(), layer);
         Ok(())
     }
@@ -104,7 +104,7 @@ impl Disk for Overlay {
         self.layer(path, false)?;
         let mut names = self.names();
         names.files.remove(path);
-        names.gone.insert(path.to_owned());
+        names.removed.insert(path.to_owned());
         Ok(())
     }
 
@@ -119,12 +119,12 @@ impl Disk for Overlay {
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
         let below = self.0.below.list(path)?;
         let names = self.names();
-        let here = names
+        let overlay_files = names
             .files
             .keys()
             .filter(|file| file.parent() == Some(path));
-        let mut files: BTreeSet<PathBuf> = here.cloned().collect();
-        let is_gone = |file: &PathBuf| names.gone.contains(file);
+        let mut files: BTreeSet<PathBuf> = overlay_files.cloned().collect();
+        let is_gone = |file: &PathBuf| names.removed.contains(file);
         files.extend(below.into_iter().filter(|file| !is_gone(file)));
         Ok(files.into_iter().collect())
     }
@@ -151,7 +151,7 @@ impl OverlayFile {
     /// Reads the underlying file at `offset`, padding with zeros past its visible end.
     fn read_underlying(&self, content: &Content, offset: u64, out: &mut [u8]) -> io::Result<()> {
         out.fill(0);
-        let from_below = content.below_len.saturating_sub(offset);
+        let from_below = content.underlying_len.saturating_sub(offset);
         let count = out
             .len()
             .min(usize::try_from(from_below).unwrap_or(usize::MAX));
@@ -174,7 +174,7 @@ impl File for OverlayFile {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.read_underlying(&content, offset, buffer)?;
-        for (page, start, range) in pieces(offset, buffer.len()) {
+        for (page, start, range) in split_by_page(offset, buffer.len()) {
             if let Some(bytes) = content.pages.get(&page) {
                 let len = range.len();
                 buffer[range].copy_from_slice(&bytes[start..start + len]);
@@ -185,7 +185,7 @@ impl File for OverlayFile {
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut content = self.content();
-        for (page, start, range) in pieces(offset, data.len()) {
+        for (page, start, range) in split_by_page(offset, data.len()) {
             if !content.pages.contains_key(&page) {
                 let mut bytes = Box::new([0; PAGE_BYTES]);
                 self.read_underlying(&content, page * PAGE_BYTES as u64, bytes.as_mut_slice())?;
@@ -201,7 +201,7 @@ impl File for OverlayFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut content = self.content();
-        content.below_len = content.below_len.min(len);
+        content.underlying_len = content.underlying_len.min(len);
         let last = len / PAGE_BYTES as u64;
         content.pages.retain(|page, _| *page <= last);
         if let Some(bytes) = content.pages.get_mut(&last) {
@@ -217,7 +217,10 @@ impl File for OverlayFile {
 }
 
 /// Splits a byte range by page. Yields the page number, the offset in the page and the range in the buffer.
-fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
+fn split_by_page(
+    offset: u64,
+    len: usize,
+) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {
         if done == len {

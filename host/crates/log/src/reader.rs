@@ -22,7 +22,7 @@ use crate::space::{LowWaterMark, Space};
 use crate::table::{Table, View};
 
 /// The payload bytes verified per batch.
-const VERIFIED_BYTES: usize = 1 << 20;
+const VERIFY_BATCH_BYTES: usize = 1 << 20;
 
 /// The state shared by the store and its readers.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Reader {
             };
             after = replica.state.floor.last.index.max(after);
             through = replica.last().min(through);
-            let mut entries = wanted(replica, group, after + 1, through, VERIFIED_BYTES);
+            let mut entries = wanted(replica, group, after + 1, through, VERIFY_BATCH_BYTES);
             let Some(last) = entries.last().map(|entry| entry.index) else {
                 return Ok(());
             };
@@ -122,8 +122,8 @@ impl LogReader for Reader {
                 return Err(LogError::Compacted { group, index: from });
             }
             // Take the view under the index lock, so that it contains every indexed row.
-            let stored = wanted.iter().any(|entry| entry.recent.is_none());
-            let view = stored.then(|| self.0.table.view()).transpose()?;
+            let needs_disk_read = wanted.iter().any(|entry| entry.recent.is_none());
+            let view = needs_disk_read.then(|| self.0.table.view()).transpose()?;
             (wanted, view)
         };
         read(view.as_ref(), wanted)
@@ -182,7 +182,7 @@ pub(crate) fn read(
     view: Option<&View<'_>>,
     wanted: Vec<EntryLocation>,
 ) -> Result<Vec<Entry>, LogError> {
-    let mut stream = view.map(Stream::new);
+    let mut stream = view.map(RecordReader::new);
     wanted
         .into_iter()
         .map(|mut entry| match (entry.recent.take(), &mut stream) {
@@ -211,13 +211,13 @@ impl EntryLocation {
 }
 
 /// Reads records from rows. Caches the last row, which usually contains the next record too.
-struct Stream<'a> {
+struct RecordReader<'a> {
     view: &'a View<'a>,
     key: Option<u64>,
     body: Vec<u8>,
 }
 
-impl<'a> Stream<'a> {
+impl<'a> RecordReader<'a> {
     fn new(view: &'a View<'a>) -> Self {
         Self {
             view,

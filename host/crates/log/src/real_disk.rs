@@ -51,13 +51,16 @@ impl RealDisk {
             }),
             Err(TryLockError::WouldBlock) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                format!("data directory {} is in use by a running node", root.display()),
+                format!(
+                    "data directory {} is in use by a running node",
+                    root.display()
+                ),
             )),
             Err(TryLockError::Error(error)) => Err(error),
         }
     }
 
-    fn at(&self, path: &Path) -> PathBuf {
+    fn resolve(&self, path: &Path) -> PathBuf {
         match path.as_os_str().is_empty() {
             true => self.root.clone(),
             false => self.root.join(path),
@@ -67,7 +70,7 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn real_path(&self, path: &Path) -> Option<PathBuf> {
-        Some(self.at(path))
+        Some(self.resolve(path))
     }
 
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>> {
@@ -77,7 +80,7 @@ impl Disk for RealDisk {
             .create(create)
             .truncate(false)
             .mode(FILE_MODE)
-            .open(self.at(path))?;
+            .open(self.resolve(path))?;
         Ok(Box::new(RealFile {
             file,
             _lock: self.lock.clone(),
@@ -85,23 +88,23 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(self.at(from), self.at(to))
+        fs::rename(self.resolve(from), self.resolve(to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(self.at(path))
+        fs::remove_file(self.resolve(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        create_folder(&self.at(path))
+        create_folder(&self.resolve(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(self.at(path))?.sync_all()
+        fs::File::open(self.resolve(path))?.sync_all()
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
-        let entries = match fs::read_dir(self.at(path)) {
+        let entries = match fs::read_dir(self.resolve(path)) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(error) => return Err(error),

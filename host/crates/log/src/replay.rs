@@ -33,19 +33,21 @@ pub(crate) struct ReplayResult {
 struct Replay {
     index: LogIndex,
     collector: Collector,
-    /// The first key of the commit being reassembled. `lacking` counts its remaining rows.
+    /// The first key of the commit being reassembled. `remaining_rows` counts its remaining rows.
     commit: u64,
     stream: Vec<u8>,
-    lacking: u32,
+    remaining_rows: u32,
+    /// The total number of rows in the commit being reassembled.
     count: u32,
     /// Key of the next row; `None` before the first.
     next: Option<u64>,
     /// The expected lowest key of the table, according to the latest row.
     first: u64,
+    /// The first key of the commit that the anchor records.
     anchored: u64,
     /// The anchored commit as found in the table.
-    witness: Option<DurableCommit>,
-    other: Option<OtherFormat>,
+    found_anchored: Option<DurableCommit>,
+    other_format: Option<OtherFormat>,
 }
 
 /// Replays the table and compares it with the anchor.
@@ -55,20 +57,20 @@ pub(crate) fn replay(
     index: LogIndex,
     collector: Collector,
     accept_loss: bool,
-    other: Option<OtherFormat>,
+    other_format: Option<OtherFormat>,
 ) -> Result<ReplayResult, LogError> {
     let mut replay = Replay {
         index,
         collector,
         commit: 0,
         stream: Vec::new(),
-        lacking: 0,
+        remaining_rows: 0,
         count: 0,
         next: None,
         first: 0,
         anchored: claim.synced.commit,
-        witness: None,
-        other,
+        found_anchored: None,
+        other_format,
     };
     view.each(|key, value| replay.row(key, value))?;
     replay.check_rows()?;
@@ -97,25 +99,25 @@ impl Replay {
         }
         let row = parse(key, value, true)
             .map_err(|Malformed(reason)| damaged(format!("row {key}: {reason}")))?;
-        if self.lacking == 0 {
-            (self.commit, self.count, self.lacking) = (key, row.count, row.count);
+        if self.remaining_rows == 0 {
+            (self.commit, self.count, self.remaining_rows) = (key, row.count, row.count);
             self.stream.clear();
         }
         self.stream.extend_from_slice(row.body);
         if !row.intact {
             return Err(self.checksum_error(key));
         }
-        let position = self.count - self.lacking;
-        if self.lacking == 0 || (row.position, row.count) != (position, self.count) {
+        let position = self.count - self.remaining_rows;
+        if self.remaining_rows == 0 || (row.position, row.count) != (position, self.count) {
             return Err(damaged(format!(
                 "row {key} does not belong to the commit being read"
             )));
         }
-        self.lacking -= 1;
+        self.remaining_rows -= 1;
         self.first = row.first;
         self.next = Some(key + 1);
-        match self.lacking {
-            0 => self.take_commit(),
+        match self.remaining_rows {
+            0 => self.apply_commit(),
             _ => Ok(()),
         }
     }
@@ -129,7 +131,7 @@ impl Replay {
         }
     }
 
-    fn take_commit(&mut self) -> Result<(), LogError> {
+    fn apply_commit(&mut self) -> Result<(), LogError> {
         let commit = self.commit;
         if row_count(self.stream.len()) != self.count as usize {
             return Err(damaged(format!(
@@ -138,7 +140,7 @@ impl Replay {
         }
         let mut offset = 0;
         while offset < self.stream.len() {
-            let (record, len) = Record::decode_as(&self.stream[offset..], self.other)
+            let (record, len) = Record::decode_as(&self.stream[offset..], self.other_format)
                 .map_err(|Malformed(reason)| damaged(format!("commit {commit}: {reason}")))?;
             let at = Location {
                 commit,
@@ -150,17 +152,18 @@ impl Replay {
         }
         self.collector.stored(commit, self.stream.len());
         if commit == self.anchored {
-            self.witness = Some(DurableCommit::of(commit, &self.stream));
+            self.found_anchored = Some(DurableCommit::of(commit, &self.stream));
         }
         Ok(())
     }
 
+    /// Checks that no rows are missing from either end of the table.
     fn check_rows(&self) -> Result<(), LogError> {
         let first = self.collector.first().unwrap_or(0);
-        if self.lacking > 0 {
-            let (commit, lacking) = (self.commit, self.lacking);
+        if self.remaining_rows > 0 {
+            let (commit, remaining_rows) = (self.commit, self.remaining_rows);
             return Err(damaged(format!(
-                "commit {commit} is missing its last {lacking} rows"
+                "commit {commit} is missing its last {remaining_rows} rows"
             )));
         }
         if first != self.first {
@@ -170,11 +173,12 @@ impl Replay {
         Ok(())
     }
 
+    /// Checks that the table contains the commit that the anchor records.
     fn check_anchor(&self, claim: Claim) -> Result<(), LogError> {
         let (commit, last) = (claim.synced.commit, self.commit);
-        match self.witness {
+        match self.found_anchored {
             _ if commit == 0 => {}
-            Some(witness) if witness == claim.synced => {}
+            Some(found_anchored) if found_anchored == claim.synced => {}
             Some(_) => {
                 return Err(lost(format!(
                     "commit {commit} is not the one that was made durable"
@@ -195,6 +199,7 @@ impl Replay {
         }
     }
 
+    /// Checks that each replica has a state record, and that its entries start right after its compaction point.
     fn check_replicas(&self) -> Result<(), LogError> {
         for (group, replica) in &self.index.replicas {
             let expected = replica.state.floor.last.index + 1;

@@ -66,7 +66,7 @@ pub(crate) fn parse(key: u64, value: &[u8], verify: bool) -> Result<Row<'_>, Mal
     let mut fields = Fields(value);
     let checksum = fields.u32()?;
     let intact = !verify || crc32c::crc32c(fields.0) == checksum;
-    let own = fields.u64()?;
+    let stored_key = fields.u64()?;
     let row = Row {
         first: fields.u64()?,
         position: fields.u32()?,
@@ -74,7 +74,7 @@ pub(crate) fn parse(key: u64, value: &[u8], verify: bool) -> Result<Row<'_>, Mal
         body: fields.0,
         intact,
     };
-    match intact && own != key {
+    match intact && stored_key != key {
         true => Err(Malformed("a row is stored under the key of another row")),
         false => Ok(row),
     }

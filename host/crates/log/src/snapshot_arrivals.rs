@@ -25,15 +25,19 @@ pub(crate) struct IncomingFiles {
 impl IncomingFiles {
     /// Resumes after the data that an earlier attempt left in `folder`.
     pub(crate) fn resume(folder: PathBuf, lengths: &[u64]) -> Self {
-        let found = |at| {
-            fs::metadata(file(&folder, at))
+        let length_on_disk = |number| {
+            fs::metadata(file(&folder, number))
                 .map(|metadata| metadata.len())
                 .ok()
         };
-        let is_complete = |(at, length): &(usize, &u64)| found(*at) == Some(**length);
+        let is_complete =
+            |(number, length): &(usize, &u64)| length_on_disk(*number) == Some(**length);
         let complete = lengths.iter().enumerate().take_while(is_complete).count();
-        let filled =
-            found(complete).filter(|length| lengths.get(complete).is_some_and(|all| length < all));
+        let filled = length_on_disk(complete).filter(|length| {
+            lengths
+                .get(complete)
+                .is_some_and(|expected| length < expected)
+        });
         Self {
             filled: filled.unwrap_or(0),
             lengths: lengths.to_vec(),
@@ -58,8 +62,8 @@ impl IncomingFiles {
             .get(self.complete)
             .filter(|_| !bytes.is_empty())
         {
-            let lacking = usize::try_from(length - self.filled).unwrap_or(usize::MAX);
-            let (piece, rest) = bytes.split_at(bytes.len().min(lacking));
+            let remaining = usize::try_from(length - self.filled).unwrap_or(usize::MAX);
+            let (piece, rest) = bytes.split_at(bytes.len().min(remaining));
             let end = self.filled + piece.len() as u64;
             let file = OpenOptions::new()
                 .write(true)

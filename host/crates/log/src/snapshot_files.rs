@@ -105,7 +105,7 @@ impl SnapshotFiles {
         Ok(self.named(group, last, digest)?.into_layers())
     }
 
-    /// Copies a snapshot of another folder, with its layers. The files of its rows are only linked.
+    /// Copies a snapshot and its layers from another directory. Its table files are hard-linked where possible.
     pub fn copy_from(
         &self,
         other: &Self,
@@ -123,9 +123,11 @@ impl SnapshotFiles {
         copy.publish(&reader.into_head(), digest)
     }
 
-    /// Resumes like [`SnapshotStore::resume`], and writes the files that the snapshot links only once.
+    /// Like [`SnapshotStore::resume`], but writes the snapshot's table files directly to separate files, which saves
+    /// copying them out of the transfer afterwards.
     ///
-    /// The lengths are the sender's claim, which the end of the transfer checks. These files do not go through the [`Disk`].
+    /// `linked_lengths` are the sizes of the table files as announced by the sender, and are verified at the end of the
+    /// transfer. These files do not go through the [`Disk`].
     pub fn resume_linked(
         &self,
         group: GroupId,
@@ -138,6 +140,7 @@ impl SnapshotFiles {
             [] => PARTIAL_EXTENSION,
             _ => PARTIAL_REST_EXTENSION,
         });
+        // Another receiver is writing this partial file, so start from the beginning in a new file.
         if !self.0.partials().insert(path.clone()) {
             return Ok((self.receive(group)?, 0));
         }
@@ -322,11 +325,13 @@ impl SnapshotStore for SnapshotFiles {
         let superseded = |file: &PathBuf| newest.as_ref().is_none_or(|newest| file < newest);
         let _no_new_layer = self.0.layers();
         let all = self.0.files_of(group, EXTENSION)?;
+        // `files` are the candidates for deletion. The newest `older` of them are spared.
         let mut files = all.clone();
         files.retain(|file| superseded(file) && !keep.contains(file));
         files.truncate(files.len().saturating_sub(older));
         // Files that remain as lower layers lose their links too, because only their pages are needed.
         files.iter().for_each(|file| self.0.links.remove(file));
+        // Spare the lower layers of every snapshot that stays.
         for file in all.iter().rev() {
             if files.is_empty() || files.contains(file) {
                 continue;

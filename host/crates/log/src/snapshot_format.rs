@@ -9,10 +9,10 @@
 //! links     u8 0, or 1 and below | u32 n | n x (u64 length | u128 XXH3)
 //! ```
 //!
-//! A file of format 2 is a *layer* on the one that it names, see [`crate::snapshot_layers`]. One of format 3 has links to
-//! the files of tables, see [`crate::snapshot_links`].
+//! A file of format 2 is a *layer*: it holds the changes since the snapshot that `below` identifies (see
+//! [`crate::snapshot_layers`]). A file of format 3 also refers to table files (see [`crate::snapshot_links`]).
 //!
-//! Numbers are little-endian. `header` is what the driver says of the state (`SnapshotHeader`).
+//! Numbers are little-endian. `header` is the driver's encoded `SnapshotHeader`, which this crate does not interpret.
 
 use coracle_contract::Digest;
 use coracle_driver::{Section, SnapshotError};

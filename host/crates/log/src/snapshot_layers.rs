@@ -40,12 +40,12 @@ pub(crate) struct FileReader {
 impl FileReader {
     /// Opens a self-contained file, and returns the reader and the top layer's digest.
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Digest), SnapshotError> {
-        Self::whole(top(disk, path)?)
+        Self::open_self_contained(top(disk, path)?)
     }
 
     /// Creates a reader for an open, self-contained file, and returns it with the digest.
     pub(crate) fn new(file: Box<dyn File>, name: String) -> Result<(Self, Digest), SnapshotError> {
-        Self::whole(last_layer(file, name)?)
+        Self::open_self_contained(last_layer(file, name)?)
     }
 
     /// Opens a file with the layers and links that it needs from its folder; also returns its digest.
@@ -59,7 +59,7 @@ impl FileReader {
 
     /// Opens a snapshot, rejecting linked files. Users upload such snapshots, and a node must never parse a
     /// user-supplied LSM tree.
-    fn whole(top: Layer) -> Result<(Self, Digest), SnapshotError> {
+    fn open_self_contained(top: Layer) -> Result<(Self, Digest), SnapshotError> {
         match top.head.links.is_empty() {
             true => Self::above(top, None),
             false => Err(top.damaged(
@@ -78,6 +78,7 @@ impl FileReader {
         while let upper = below.last().unwrap_or(&top)
             && let Some((last, digest)) = upper.head.below
         {
+            // A layer at offset 0 has its base in another file. Otherwise the base ends where the layer starts.
             let lower = match (upper.bytes.start, folder) {
                 _ if below.len() + 1 == MAX_LAYERS => Err(upper.damaged("the snapshot has too many layers")),
                 (0, None) => Err(upper.damaged(
@@ -119,7 +120,7 @@ impl FileReader {
 
     /// Returns a separate reader for each layer, lowest first. Each verifies its digest when it reaches the end.
     pub(crate) fn into_layers(self) -> Vec<Box<dyn SnapshotReader>> {
-        let alone = |(mut top, linked): (Layer, _)| -> Box<dyn SnapshotReader> {
+        let single_layer_reader = |(mut top, linked): (Layer, _)| -> Box<dyn SnapshotReader> {
             top.check_digest();
             let (below, needs) = (Vec::new(), Vec::new());
             Box::new(Self {
@@ -134,7 +135,7 @@ impl FileReader {
             .into_iter()
             .map(|layer| (layer, None))
             .chain([(self.top, self.linked)])
-            .map(alone)
+            .map(single_layer_reader)
             .collect()
     }
 
@@ -186,24 +187,24 @@ impl SnapshotReader for FileReader {
 
     fn read_raw(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), SnapshotError> {
         // For the next segment of `len` bytes, returns the offset to read from and the part of the buffer to fill.
-        let mut share = |len: u64| {
-            let (at, here) = (
+        let mut next_part = |len: u64| {
+            let (at, part_len) = (
                 offset,
                 len.saturating_sub(offset).min(buffer.len() as u64) as usize,
             );
             offset = offset.saturating_sub(len);
             buffer
-                .split_off_mut(..here)
-                .filter(|_| here > 0)
+                .split_off_mut(..part_len)
+                .filter(|_| part_len > 0)
                 .map(|part| (at, part))
         };
         for file in self.files() {
-            if let Some((at, part)) = share(file.bytes) {
+            if let Some((at, part)) = next_part(file.bytes) {
                 read_at(file, at, part)?;
             }
         }
         for layer in self.layers() {
-            if let Some((at, part)) = share(layer.bytes.end - layer.bytes.start) {
+            if let Some((at, part)) = next_part(layer.bytes.end - layer.bytes.start) {
                 layer.fill(layer.bytes.start + at, part)?;
             }
         }

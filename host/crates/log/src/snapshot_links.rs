@@ -1,4 +1,4 @@
-//! The files of tables that a snapshot links.
+//! Manages the hard links through which a snapshot keeps the files of an fsm's tables.
 //!
 //! The files are numbered and stored in a directory named after the snapshot. The directory is complete before the
 //! snapshot is published. Snapshots share files through hard links, so no reference counting is needed.
@@ -39,7 +39,7 @@ pub(crate) struct Links {
 struct Readers {
     count: usize,
     /// Whether the last reader must remove the directory.
-    is_unwanted: bool,
+    remove_when_unused: bool,
 }
 
 /// Pins the linked files of a snapshot until dropped, because a transfer may outlast many checkpoints.
@@ -96,7 +96,7 @@ impl Links {
         let (folder, mut readers) = (self.folder_of(snapshot)?, self.readers());
         readers
             .entry(folder.clone())
-            .and_modify(|readers| readers.is_unwanted = false);
+            .and_modify(|readers| readers.remove_when_unused = false);
         drop(readers);
         if folder.try_exists()? {
             for file in fs::read_dir(&draft.0)?.collect::<io::Result<Vec<_>>>()? {
@@ -105,6 +105,7 @@ impl Links {
         } else {
             fs::rename(&draft.0, &folder)?;
         }
+        // Sync the snapshot's own directory, `rows` and `snapshots`, because each may have a new entry.
         let mut changed = folder.ancestors().take(3);
         changed.try_for_each(|path| fs::File::open(path)?.sync_all())
     }
@@ -135,7 +136,7 @@ impl Links {
             return;
         };
         match self.readers().get_mut(&folder) {
-            Some(readers) => readers.is_unwanted = true,
+            Some(readers) => readers.remove_when_unused = true,
             None => drop(Draft(folder)),
         }
     }
@@ -170,7 +171,7 @@ impl Drop for PinnedFiles {
         readers.count -= 1;
         if readers.count > 0 {
             all.insert(self.folder.clone(), readers);
-        } else if readers.is_unwanted {
+        } else if readers.remove_when_unused {
             drop(Draft(self.folder.clone()));
         }
     }
@@ -230,7 +231,7 @@ impl Draft {
 impl Drop for Draft {
     fn drop(&mut self) {
         // If the removal fails, the next startup retries it.
-        let _kept = fs::remove_dir_all(&self.0);
+        let _ignored = fs::remove_dir_all(&self.0);
     }
 }
 

@@ -27,12 +27,12 @@ pub(crate) struct Layer {
     /// The byte range of the layer within the file.
     pub(crate) bytes: Range<u64>,
     /// The offset of the next chunk. `end` is the offset of the trailer.
-    at: u64,
+    next_offset: u64,
     end: u64,
-    /// The section of the current chunk, of which `taken` bytes have been consumed.
+    /// The section of the current chunk, of which `consumed` bytes have been consumed.
     section: Section,
     chunk: Vec<u8>,
-    taken: usize,
+    consumed: usize,
     /// The running hash, if digest verification is enabled.
     hasher: Option<Hasher>,
 }
@@ -56,11 +56,11 @@ impl Layer {
             },
             digest: Digest([0; 32]),
             bytes: 0..end,
-            at: 0,
+            next_offset: 0,
             end: end.saturating_sub(TRAILER_BYTES as u64),
             section: Section::Sessions,
             chunk: Vec::new(),
-            taken: 0,
+            consumed: 0,
             hasher: None,
         };
         let mut trailer = [0; TRAILER_BYTES];
@@ -92,7 +92,7 @@ impl Layer {
         let mut bytes = vec![0; len];
         self.fill(self.bytes.start, &mut bytes)?;
         self.head = Head::decode(&bytes).map_err(damaged(&self.name))?;
-        self.at = self.bytes.start + len as u64;
+        self.next_offset = self.bytes.start + len as u64;
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl Layer {
 
     /// Loads the next chunk; `None` at the trailer.
     fn next_chunk(&mut self) -> Result<Option<ChunkHead>, SnapshotError> {
-        if self.at == self.end {
+        if self.next_offset == self.end {
             return match self.hasher.clone().map(Hasher::finish) {
                 Some(found) if found != self.digest => {
                     Err(self.damaged("its digest does not match"))
@@ -127,11 +127,11 @@ impl Layer {
             };
         }
         let mut bytes = [0; CHUNK_HEADER_BYTES];
-        let body = self.at + CHUNK_HEADER_BYTES as u64;
+        let body = self.next_offset + CHUNK_HEADER_BYTES as u64;
         if body > self.end {
             return Err(self.damaged("the last chunk is truncated"));
         }
-        self.fill(self.at, &mut bytes)?;
+        self.fill(self.next_offset, &mut bytes)?;
         let chunk = ChunkHead::decode(&bytes).map_err(damaged(&self.name))?;
         let next = body + chunk.len as u64;
         if next > self.end {
@@ -145,8 +145,8 @@ impl Layer {
             hasher.update(chunk.encode());
             hasher.update(&bytes);
         }
-        (self.chunk, self.taken) = (bytes, 0);
-        (self.section, self.at) = (chunk.section, next);
+        (self.chunk, self.consumed) = (bytes, 0);
+        (self.section, self.next_offset) = (chunk.section, next);
         Ok(Some(chunk))
     }
 
@@ -171,16 +171,16 @@ impl Layer {
             if section.is_before(self.section) {
                 return Ok(Vec::new());
             }
-            if self.section == section && self.taken < self.chunk.len() {
+            if self.section == section && self.consumed < self.chunk.len() {
                 break;
             }
             if self.next_chunk()?.is_none() {
                 return Ok(Vec::new());
             }
         }
-        let len = max.min(self.chunk.len() - self.taken);
-        let bytes = self.chunk[self.taken..self.taken + len].to_vec();
-        self.taken += len;
+        let len = max.min(self.chunk.len() - self.consumed);
+        let bytes = self.chunk[self.consumed..self.consumed + len].to_vec();
+        self.consumed += len;
         Ok(bytes)
     }
 }

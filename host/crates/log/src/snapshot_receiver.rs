@@ -20,7 +20,7 @@ pub(crate) struct FileReceiver {
     group: GroupId,
     len: u64,
     /// The linked files, if their lengths were announced. `temporary` then holds only the bytes after them.
-    arrivals: Option<IncomingFiles>,
+    table_files: Option<IncomingFiles>,
 }
 
 impl FileReceiver {
@@ -33,7 +33,7 @@ impl FileReceiver {
             temporary: Temporary::create(folder, path)?,
             group,
             len: 0,
-            arrivals: None,
+            table_files: None,
         })
     }
 
@@ -46,23 +46,25 @@ impl FileReceiver {
     ) -> Result<(Self, u64), SnapshotError> {
         let temporary = Temporary::resume(folder, path)?;
         let failed = || io_error("opening", &temporary.name);
-        let mut arrivals = None;
+        let mut table_files = None;
         if !linked_lengths.is_empty() {
             let folder = temporary.folder.links.create_folder(&temporary.path);
             let files = IncomingFiles::resume(folder.map_err(failed())?, linked_lengths);
-            if !arrivals.insert(files).is_complete() {
+            // The table files come first in the transfer. If they are incomplete, all later bytes are sent again.
+            if !table_files.insert(files).is_complete() {
                 temporary.file.set_len(0).map_err(failed())?;
             }
         }
         let len = temporary.file.len().map_err(failed())?;
-        let had = len.saturating_add(arrivals.as_ref().map_or(0, IncomingFiles::bytes));
+        let received_bytes =
+            len.saturating_add(table_files.as_ref().map_or(0, IncomingFiles::bytes));
         let receiver = Self {
             temporary,
             group,
             len,
-            arrivals,
+            table_files,
         };
-        Ok((receiver, had))
+        Ok((receiver, received_bytes))
     }
 
     /// Moves the linked files out of the received file, leaving only the snapshot itself.
@@ -90,9 +92,9 @@ impl FileReceiver {
 impl SnapshotReceiver for FileReceiver {
     fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         let bytes = self
-            .arrivals
+            .table_files
             .as_mut()
-            .map_or(Ok(bytes), |arrivals| arrivals.write(bytes));
+            .map_or(Ok(bytes), |table_files| table_files.write(bytes));
         let bytes = bytes.map_err(io_error("writing the table files of", &self.temporary.name))?;
         self.temporary.write(self.len, bytes)?;
         self.len += bytes.len() as u64;
@@ -105,7 +107,7 @@ impl SnapshotReceiver for FileReceiver {
     ) -> Result<(Digest, Vec<u8>), SnapshotError> {
         // If verification fails, resuming this file would fail again, so do not keep it.
         self.temporary.discard();
-        match self.arrivals {
+        match self.table_files {
             Some(_) => self.temporary.begin_draft().map(drop)?,
             None => self.extract_links()?,
         }

@@ -119,10 +119,13 @@ impl Temporary {
         self.file.sync().map_err(io_error("syncing", &self.name))
     }
 
+    /// Syncs the file and gives it its final name. Cleanup is locked out meanwhile, so that it cannot delete the base
+    /// layer or table files of the new snapshot.
     pub(crate) fn publish(mut self, head: &Head, digest: &Digest) -> Result<(), SnapshotError> {
         self.sync()?;
-        let _nothing_goes =
+        let _cleanup_guard =
             (head.below.is_some() || self.draft.is_some()).then(|| self.folder.layers());
+        // Check that the lower layers still exist.
         if head.below.is_some() {
             FileReader::above(top(&*self.folder.disk, &self.path)?, Some(&self.folder))?;
         }

@@ -14,7 +14,7 @@ use crate::options::Options;
 const BLOCK_BYTES: u64 = 1024 * 1024;
 
 /// The free space below which only writes already in flight still fit. Capped at half of the low-water mark.
-const LAST_BYTES: u64 = 32 << 20;
+const EXHAUSTED_BYTES: u64 = 32 << 20;
 
 /// The divisor for the fraction of the ballast that is reserved for startup.
 const STARTUP_RESERVE_DIVISOR: u64 = 8;
@@ -58,10 +58,11 @@ pub(crate) struct Space {
     disk: Arc<dyn Disk>,
     ballast: PathBuf,
     ballast_bytes: u64,
-    /// The configured mark. Lowering `mark` does not let the ballast take the space.
+    /// The low-water mark at startup. The ballast is written only above this value, so that it does not consume the
+    /// space that an operator makes available by lowering `mark`.
     low_water_bytes: u64,
     pub(crate) mark: LowWaterMark,
-    /// Makes the ballasts of two nodes on one disk differ.
+    /// Seeds the ballast's contents, so that a file system cannot deduplicate the ballasts of two nodes.
     seed: u64,
 }
 
@@ -81,7 +82,7 @@ impl Space {
     pub(crate) fn level(&self) -> Level {
         let mark = self.mark.get();
         match self.disk.free_bytes() {
-            Ok(Some(free)) if free < LAST_BYTES.min(mark / 2) => Level::Exhausted,
+            Ok(Some(free)) if free < EXHAUSTED_BYTES.min(mark / 2) => Level::Exhausted,
             Ok(Some(free)) if free < mark => Level::Low,
             Ok(Some(free)) if free < mark.saturating_mul(2) => Level::Tight,
             Ok(_) => Level::Ample,
@@ -115,7 +116,7 @@ impl Space {
     fn write_ballast(&self) -> io::Result<()> {
         let file = self.disk.open(&self.ballast, true)?;
         let (mut at, mut first) = (file.len()?, [0; 8]);
-        // Earlier releases wrote zeros.
+        // Rewrite a ballast that an earlier release filled with zeros, which reserve no space if they are compressed.
         if at >= first.len() as u64 {
             file.read_at(0, &mut first)?;
             if first == [0; 8] {
@@ -129,8 +130,8 @@ impl Space {
         while at < self.ballast_bytes {
             let len = BLOCK_BYTES.min(self.ballast_bytes - at);
             let mut block = Vec::with_capacity(len as usize + 8);
-            for place in (at..at + len).step_by(8) {
-                block.extend_from_slice(&split_mix(self.seed ^ place).to_le_bytes());
+            for position in (at..at + len).step_by(8) {
+                block.extend_from_slice(&split_mix(self.seed ^ position).to_le_bytes());
             }
             file.write_at(at, &block[..len as usize])?;
             at += len;
@@ -148,8 +149,8 @@ impl Space {
     pub(crate) fn drop_ballast_to_start(&self) -> Result<(), LogError> {
         self.shrink_ballast(|len, free| {
             match len.min(self.ballast_bytes / STARTUP_RESERVE_DIVISOR) {
-                rest if free + len - rest >= rest => rest,
-                rest if rest >= 2 * START_BYTES => rest / 2,
+                reserve if free + len - reserve >= reserve => reserve,
+                reserve if reserve >= 2 * START_BYTES => reserve / 2,
                 _ => 0,
             }
         })
@@ -162,7 +163,7 @@ impl Space {
         let Some(free) = free.filter(|free| *free < self.ballast_bytes) else {
             return Ok(());
         };
-        let cut = self.disk.open(&self.ballast, false).and_then(|file| {
+        let shrunk = self.disk.open(&self.ballast, false).and_then(|file| {
             let len = file.len()?;
             match keep(len, free) {
                 0 => self.disk.remove(&self.ballast),
@@ -170,9 +171,9 @@ impl Space {
                 _ => Ok(()),
             }
         });
-        match cut {
+        match shrunk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            cut => cut.map_err(io_error(
+            shrunk => shrunk.map_err(io_error(
                 "releasing the disk space reserved in the ballast file",
             )),
         }
@@ -180,8 +181,8 @@ impl Space {
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
-fn split_mix(place: u64) -> u64 {
-    let z = place.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+fn split_mix(position: u64) -> u64 {
+    let z = position.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     z ^ (z >> 31)

@@ -10,8 +10,8 @@
 //!         a               b                c              d        a crash may come here
 //! ```
 //!
-//! The rows go to the [journal](crate::journal) if that has room for them, and else to redb, with
-//! all that the journal holds.
+//! The rows go to the [journal](crate::journal) if they fit. Otherwise they go to redb, together with the journal's
+//! contents. The *anchor* is a separate small file that records the last durable commit. After a crash at each point:
 //!
 //! - **a**: The log still has the commit before. It is as if `commit` had not been called, and nobody
 //!   was told otherwise.
@@ -25,8 +25,6 @@
 //!
 //! The anchor detects lost writes: if the log lacks the anchored commit, the node refuses to start. No step is retried
 //! after an error ([`Store::guarded`]), because a failed write or sync leaves the file in an unknown state.
-//!
-//! The *anchor* is a separate small file that records the last durable write, to detect lost data.
 
 mod reclaim;
 mod rewrite;
@@ -122,7 +120,7 @@ impl Store {
     ) -> Result<(Self, Reader, Recovered), LogError> {
         let space = Space::new(disk.clone(), BALLAST.into(), &options);
         space.drop_ballast_to_start()?;
-        prepare(&*disk, &options)?;
+        prepare_directory(&*disk, &options)?;
         let table = Table::open(
             &*disk,
             Path::new(LOG),
@@ -138,7 +136,7 @@ impl Store {
             return Err(refused("opening the log", reason));
         }
         let (mut journal, gap) = open_journal(&*disk, &table, &options)?;
-        let (mut anchor, unwitnessed) = open_anchor(&*disk, &table, &options)?;
+        let (mut anchor, anchor_loss) = open_anchor(&*disk, &table, &options)?;
         let index = LogIndex::new(options.recent_bytes);
         let collector = Collector::new(options.garbage_bytes).in_file(table.file_bytes()?);
         let accept = options.accept_loss;
@@ -167,7 +165,7 @@ impl Store {
             anchor_commits: options.anchor_commits.max(1),
             hints: BTreeMap::new(),
             stopped: None,
-            loss: gap.or(unwitnessed).or(replayed.loss),
+            loss: gap.or(anchor_loss).or(replayed.loss),
         };
         Ok((store, Reader(shared), recovered))
     }
@@ -177,7 +175,7 @@ impl Store {
         let files = disk.list(Path::new(FOLDER))?;
         Ok([LOG, JOURNAL, ANCHOR]
             .into_iter()
-            .any(|file| holds(&files, file)))
+            .any(|file| contains_file(&files, file)))
     }
 
     /// The node that the log in this folder belongs to.
@@ -259,16 +257,16 @@ impl Store {
 
     /// Buffers the applied index hints for the next commit. Returns whether `writes` contains only hints.
     fn buffer_hints(&mut self, writes: &[Write]) -> bool {
-        let mut only = true;
+        let mut has_only_hints = true;
         for write in writes {
             match write.kind {
                 WriteKind::Applied { index } => {
                     self.hints.insert(write.group, index);
                 }
-                _ => only = false,
+                _ => has_only_hints = false,
             }
         }
-        only
+        has_only_hints
     }
 
     /// Encodes the planned group rewrites, the buffered hints and `writes` as one commit.
@@ -394,7 +392,7 @@ impl Log for Store {
 }
 
 /// Removes leftover temporary files, and creates the log if it does not exist.
-fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
+fn prepare_directory(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
     let context = "preparing the log directory";
     if options.node.0 == 0 {
         return Err(refused(context, "0 is not a valid node id"));
@@ -404,14 +402,14 @@ fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
     disk.sync_dir(Path::new("")).map_err(io_error(context))?;
     let files = disk.list(folder).map_err(io_error(context))?;
     for stray in [LOG_TEMPORARY, ANCHOR_TEMPORARY] {
-        if holds(&files, stray) {
+        if contains_file(&files, stray) {
             disk.remove(Path::new(stray)).map_err(io_error(context))?;
         }
     }
     let other = [ANCHOR, JOURNAL]
         .into_iter()
-        .find(|file| holds(&files, file));
-    match (holds(&files, LOG), other) {
+        .find(|file| contains_file(&files, file));
+    match (contains_file(&files, LOG), other) {
         (true, _) => Ok(()),
         (false, Some(other)) => Err(lost(format!("{other} exists, but {LOG} is missing"))),
         (false, None) => {
@@ -460,7 +458,7 @@ fn open_anchor(
     let folder = Path::new(FOLDER);
     let files = disk.list(folder).map_err(io_error(context))?;
     let mut loss = None;
-    if !holds(&files, ANCHOR) {
+    if !contains_file(&files, ANCHOR) {
         if table.view()?.last_key()? > 0 {
             loss = Some(format!("{LOG} exists, but {ANCHOR} is missing"));
         }
@@ -481,7 +479,7 @@ fn open_anchor(
     Ok((Anchor::open(disk, path)?, loss))
 }
 
-fn holds(files: &[PathBuf], path: &str) -> bool {
+fn contains_file(files: &[PathBuf], path: &str) -> bool {
     let name = Path::new(path).file_name();
     files.iter().any(|file| file.file_name() == name)
 }

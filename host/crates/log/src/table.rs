@@ -1,4 +1,4 @@
-//! The table of rows in redb. Only this file and [`crate::backend`] know redb.
+//! The redb table that stores the log. Only this module and [`crate::backend`] use redb directly.
 //!
 //! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
 //! table.

@@ -25,7 +25,8 @@ impl Volumes {
                 .ancestors()
                 .find_map(|path| Some((device_of(path)?, path)));
             if let Some((device, path)) = existing {
-                // Unlike a mount point, an ordinary subdirectory can be deleted while the node runs.
+                // Unlike a mount point, an ordinary subdirectory can be deleted while the node runs, so measure
+                // its parent instead.
                 let parent = path
                     .parent()
                     .filter(|parent| path == folder && device_of(parent) == Some(device));
@@ -42,7 +43,7 @@ impl Volumes {
         Self::of(STATE_FOLDERS.map(|folder| data.join(folder)))
     }
 
-    /// The file systems that commands fill: those of the log, the snapshots and the tables.
+    /// The file systems of the log, snapshots and tables, all of which grow as commands are applied.
     pub fn of_log_and_states(data: &Path) -> Self {
         Self::of(
             ["log"]

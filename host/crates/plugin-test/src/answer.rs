@@ -18,7 +18,7 @@ pub(crate) struct Answer {
     pub(crate) ending: Ending,
     changes: Vec<Change>,
     /// The total size of the step's messages. Messages beyond the outbox's limit are not recorded in `changes`.
-    sent: u64,
+    message_bytes: u64,
     /// Whether the host rolled back the command.
     pub(crate) undone: bool,
     /// If the step must not change the state, the rule that a change would violate.
@@ -49,7 +49,7 @@ impl From<Ending> for Answer {
         Self {
             ending,
             changes: Vec::new(),
-            sent: 0,
+            message_bytes: 0,
             undone: false,
             unchanged_rule: None,
             timer_flaw: None,
@@ -108,8 +108,8 @@ impl Answer {
     pub(crate) fn add(&mut self, changes: impl IntoIterator<Item = Change>) {
         let remaining = MAX_CHANGES - self.changes.len();
         for change in changes.into_iter().take(remaining) {
-            self.sent += change.message().map_or(0, outbox::size);
-            if change.message().is_none() || self.sent <= outbox::MAX_BYTES {
+            self.message_bytes += change.message().map_or(0, outbox::size);
+            if change.message().is_none() || self.message_bytes <= outbox::MAX_BYTES {
                 self.changes.push(change);
             }
         }
@@ -138,7 +138,7 @@ impl Answer {
 
     /// Returns the step's messages, each as `LINK COMMAND`.
     pub(crate) fn sends(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.messages().map(send)
+        self.messages().map(format_message)
     }
 
     /// Returns the reply and all effects as one byte string.
@@ -155,18 +155,18 @@ impl Answer {
         let pairs = self.changes.iter().zip(&other.changes);
         let same = pairs.take_while(|(one, other)| one == other).count();
         let [one, other] = [self, other].map(|answer| answer.changes.get(same).map(Change::line));
-        let alone = |line: Option<(char, Vec<u8>)>| match line {
+        let format_line = |line: Option<(char, Vec<u8>)>| match line {
             Some((mark, text)) => format!("{mark} {}", excerpt(&text)),
             None => "no further event or timer".to_owned(),
         };
         match (one, other) {
             (Some(one), Some(other)) => format_pair((one.0, &one.1), (other.0, &other.1)),
-            (one, other) => (alone(one), alone(other)),
+            (one, other) => (format_line(one), format_line(other)),
         }
     }
 }
 
-fn send(message: &Message) -> Vec<u8> {
+fn format_message(message: &Message) -> Vec<u8> {
     [&message.link, &b" "[..], &message.command].concat()
 }
 
@@ -176,17 +176,17 @@ impl Change {
             (
                 Self::Effect(Effect::Emit { topic, data }),
                 Self::Effect(Effect::Emit {
-                    topic: its_topic,
-                    data: its_data,
+                    topic: other_topic,
+                    data: other_data,
                 }),
-            ) => topic == its_topic && is_same_answer(data, its_data),
+            ) => topic == other_topic && is_same_answer(data, other_data),
             (Self::Effect(Effect::Send(one)), Self::Effect(Effect::Send(other))) => {
-                let [call, its_call] = [one, other].map(|message| {
+                let [call, other_call] = [one, other].map(|message| {
                     let blank = message.command.iter().position(|byte| *byte == b' ');
                     message.command.split_at(blank.unwrap_or(0))
                 });
-                (&one.link, &one.callback, call.0) == (&other.link, &other.callback, its_call.0)
-                    && is_same_answer(call.1, its_call.1)
+                (&one.link, &one.callback, call.0) == (&other.link, &other.callback, other_call.0)
+                    && is_same_answer(call.1, other_call.1)
             }
             _ => self == other,
         }
@@ -210,7 +210,7 @@ impl Change {
             }
             Self::Effect(Effect::Cancel { command }) => timer(command, "is cancelled"),
             Self::Effect(Effect::Send(message)) => {
-                let mut text = send(message);
+                let mut text = format_message(message);
                 if let Some(callback) = &message.callback {
                     let when = if callback.takes_success {
                         ", then "

@@ -127,7 +127,8 @@ pub enum Mistake {
     Join,
     /// A `join` repeats a name or exceeds the limit on joined machines.
     #[error(
-        "cannot join {0}: names must be unique, and a script can join at most {MAX_JOINED} machines"
+        "cannot join {0} to the test: either another state machine has that name, or the script exceeds the limit of \
+         {MAX_JOINED} `join` steps"
     )]
     Joined(String),
     /// A step needs a machine that has not been joined.

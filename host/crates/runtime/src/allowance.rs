@@ -30,10 +30,10 @@ const FULL_ADDRESSES: u64 = 8 << 30;
 #[derive(Debug)]
 pub(crate) struct Compilers {
     /// The memory reserved for compilers, which guests cannot use.
-    own: Arc<Budget>,
+    dedicated: Arc<Budget>,
     guests: Arc<Budget>,
     /// The total for compilers and guests.
-    all_bytes: u64,
+    total_bytes: u64,
 }
 
 /// The memory reserved for one compiler, until this is dropped.
@@ -45,32 +45,32 @@ pub(crate) struct Allowance {
 }
 
 impl Compilers {
-    pub(crate) fn new(guests: Arc<Budget>, all_bytes: u64) -> Self {
-        let own = Budget::new(
+    pub(crate) fn new(guests: Arc<Budget>, total_bytes: u64) -> Self {
+        let dedicated = Budget::new(
             "memory for compilers",
-            all_bytes.saturating_sub(guests.state().1),
+            total_bytes.saturating_sub(guests.state().1),
         );
         Self {
-            own,
+            dedicated,
             guests,
-            all_bytes,
+            total_bytes,
         }
     }
 
     /// Reserves as much of the full allowance as possible, but leaves running guests a quarter of their free memory.
     pub(crate) fn allow(&self) -> Result<Allowance, StageError> {
         let wanted = within_hard_limit(Resource::Data, FULL_BYTES);
-        let (mut own, mut borrowed) = (self.own.share(), self.guests.share());
-        let mut bytes = own.grow_up_to(wanted);
+        let (mut dedicated, mut borrowed) = (self.dedicated.share(), self.guests.share());
+        let mut bytes = dedicated.grow_up_to(wanted);
         let (used, limit) = self.guests.state();
-        let left = limit.min(self.all_bytes).saturating_sub(used);
-        bytes += borrowed.grow_up_to((wanted - bytes).min(left / 4 * 3));
+        let guests_free_bytes = limit.min(self.total_bytes).saturating_sub(used);
+        bytes += borrowed.grow_up_to((wanted - bytes).min(guests_free_bytes / 4 * 3));
         let allowance = Allowance {
             bytes,
-            _shares: [own, borrowed],
+            _shares: [dedicated, borrowed],
         };
         match allowance.out_of_memory_error() {
-            Some(lack) if bytes < MIN_BYTES => Err(lack),
+            Some(error) if bytes < MIN_BYTES => Err(error),
             _ => Ok(allowance),
         }
     }
@@ -85,7 +85,7 @@ impl Allowance {
     /// Returns the local error to report if the compiler runs out of memory, or `None` if it had the full allowance.
     pub(crate) fn out_of_memory_error(&self) -> Option<StageError> {
         let addresses = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
-        let (bytes, of) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes
+        let (bytes, resource_name) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes
             && self.bytes < FULL_BYTES
         {
             (self.bytes, "memory (ulimit -d)")
@@ -100,16 +100,16 @@ impl Allowance {
             return None;
         };
         Some(StageError::Lacks(format!(
-            "has {} MiB of {of} for compiling, which is too little",
+            "has {} MiB of {resource_name} for compiling, which is too little",
             bytes >> 20
         )))
     }
 }
 
-/// Returns the stack size for a compiler with `all_bytes` of memory. A plugin can make it use the whole stack.
-pub(crate) fn stack_bytes(all_bytes: u64) -> usize {
-    if all_bytes < FULL_BYTES {
-        (all_bytes / 8) as usize
+/// Returns the stack size for a compiler with `total_bytes` of memory. A plugin can make it use the whole stack.
+pub(crate) fn stack_bytes(total_bytes: u64) -> usize {
+    if total_bytes < FULL_BYTES {
+        (total_bytes / 8) as usize
     } else {
         STACK_BYTES
     }

@@ -30,15 +30,15 @@ pub(crate) struct Budgets {
 }
 
 /// Half of a process's address space on most machines.
-const ADDRESSES: u64 = 64 << 40;
+const MAX_GUEST_ADDRESS_BYTES: u64 = 64 << 40;
 
 /// The part of a limited address space that is reserved for the node's own threads and heaps.
-const OWN_ADDRESSES: u64 = 3 << 30;
+const HOST_ADDRESS_BYTES: u64 = 3 << 30;
 
 /// The limit and current use of a resource.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    of: &'static str,
+    resource: &'static str,
     limit: u64,
     used: AtomicU64,
 }
@@ -53,11 +53,11 @@ pub struct Share {
 /// The error for a reservation that exceeds its budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the guests of this node already use {used} of their shared limit of {limit} bytes of {of}, so {wanted} more \
-     bytes cannot be reserved"
+    "the guests of this node are out of {resource}: cannot reserve {wanted} more bytes, because {used} of {limit} \
+     bytes are in use"
 )]
 pub(crate) struct NoMemory {
-    of: &'static str,
+    resource: &'static str,
     wanted: u64,
     used: u64,
     limit: u64,
@@ -65,8 +65,10 @@ pub(crate) struct NoMemory {
 
 impl Budgets {
     pub(crate) fn new(memory_bytes: u64, arena: Option<Arena>) -> Self {
-        // The confined compiler process may not query its limits.
-        let addresses = arena.as_ref().map_or(ADDRESSES, |_| addresses());
+        // Only the compiler process has no arena. Its sandbox forbids querying resource limits, so it uses the default.
+        let addresses = arena
+            .as_ref()
+            .map_or(MAX_GUEST_ADDRESS_BYTES, |_| addresses());
         Self {
             memory: Budget::new("memory (limits.guest_memory_bytes)", memory_bytes),
             addresses: Budget::new("address space", addresses),
@@ -80,16 +82,20 @@ impl Budgets {
 /// Returns the address space for guests. It is smaller under `ulimit -v`, and on kernels with 39-bit addresses.
 fn addresses() -> u64 {
     let limit = getrlimit(Resource::As).current;
-    let granted = limit.map(|limit| limit.saturating_sub(OWN_ADDRESSES));
-    let there = coracle_os::top_of_stack().and_then(u64::checked_next_power_of_two);
-    let limits = granted.into_iter().chain(there.map(|all| all / 2));
-    limits.fold(ADDRESSES, u64::min)
+    let granted = limit.map(|limit| limit.saturating_sub(HOST_ADDRESS_BYTES));
+    let available = coracle_os::top_of_stack().and_then(u64::checked_next_power_of_two);
+    let limits = granted.into_iter().chain(available.map(|all| all / 2));
+    limits.fold(MAX_GUEST_ADDRESS_BYTES, u64::min)
 }
 
 impl Budget {
-    pub(crate) fn new(of: &'static str, limit: u64) -> Arc<Self> {
+    pub(crate) fn new(resource: &'static str, limit: u64) -> Arc<Self> {
         let used = AtomicU64::new(0);
-        Arc::new(Self { of, limit, used })
+        Arc::new(Self {
+            resource,
+            limit,
+            used,
+        })
     }
 
     /// Returns the amount in use and the limit.
@@ -114,7 +120,11 @@ impl Share {
 
     /// Reserves `bytes` more, or fails if that exceeds the budget.
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), NoMemory> {
-        let Budget { of, limit, used } = &*self.budget;
+        let Budget {
+            resource,
+            limit,
+            used,
+        } = &*self.budget;
         let fits = |used: u64| used.checked_add(bytes).filter(|used| used <= limit);
         match used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => {
@@ -122,7 +132,7 @@ impl Share {
                 Ok(())
             }
             Err(used) => Err(NoMemory {
-                of,
+                resource,
                 wanted: bytes,
                 used,
                 limit: *limit,
@@ -133,10 +143,10 @@ impl Share {
     /// Reserves up to `bytes` more, and returns the amount reserved.
     pub(crate) fn grow_up_to(&mut self, bytes: u64) -> u64 {
         let Budget { limit, used, .. } = &*self.budget;
-        let there = |used: u64| bytes.min(limit.saturating_sub(used));
-        let take = |used| Some(used + there(used));
+        let available = |used: u64| bytes.min(limit.saturating_sub(used));
+        let take = |used| Some(used + available(used));
         let before = used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
-        let taken = before.map_or(0, there);
+        let taken = before.map_or(0, available);
         self.bytes += taken;
         taken
     }

@@ -51,6 +51,7 @@ impl CacheKey {
         format!("{digest}-{}-{:016x}.aot", self.epoch, self.compatibility)
     }
 
+    /// Returns the data that the file's MAC covers in addition to the code.
     fn context(&self, program: &str) -> Vec<u8> {
         let mut context = b"coracle aot 4".to_vec();
         context.extend(self.digest);
@@ -70,7 +71,8 @@ pub(crate) struct Cache {
     reserve: u64,
     /// If set, the cache is best-effort and evicts files by itself, as command-line tools need.
     capacity: Option<Capacity>,
-    /// Identifies the build of such a tool, so that a newer build does not trust an older one's validation.
+    /// Identifies the running executable if `capacity` is set, so that a newer build of a command-line tool does not
+    /// trust an older build's validation. Empty on a node.
     program: String,
 }
 
@@ -79,7 +81,7 @@ impl Cache {
         folder: PathBuf,
         secret: [u8; 32],
         reserve: u64,
-        max_frame_bytes: Option<u64>,
+        max_bytes: Option<u64>,
     ) -> Result<Self, StageError> {
         create_folder(&folder)?;
         let secret = Secret(secret);
@@ -87,8 +89,8 @@ impl Cache {
             folder,
             secret,
             reserve,
-            program: max_frame_bytes.and_then(|_| program()).unwrap_or_default(),
-            capacity: max_frame_bytes.map(|bytes| Capacity {
+            program: max_bytes.and_then(|_| program()).unwrap_or_default(),
+            capacity: max_bytes.map(|bytes| Capacity {
                 bytes,
                 files: MAX_FILES,
                 idle: eviction::MAX_IDLE,
@@ -96,7 +98,7 @@ impl Cache {
         })
     }
 
-    /// The functions that were compiled for a tenant, with the epoch and the engine of this key.
+    /// Opens a tenant's cache of individual functions, for the epoch and engine of `key`.
     pub(crate) fn packs(&self, key: &CacheKey, tenant: &str) -> Packs {
         let scope = format!("{} {} {tenant}", key.epoch, key.compatibility);
         let spare = self.free_bytes().unwrap_or(0).saturating_sub(self.reserve);
@@ -106,9 +108,9 @@ impl Cache {
     /// Returns the free disk space. Also recreates the folder, which a cache cleaner may delete at any time.
     fn free_bytes(&self) -> Result<u64, StageError> {
         create_folder(&self.folder)?;
-        let room = rustix::fs::statvfs(&self.folder);
-        let room = room.map_err(|error| failed("measure", &self.folder, &error.into()))?;
-        Ok(room.f_bavail.saturating_mul(room.f_frsize))
+        let stats = rustix::fs::statvfs(&self.folder);
+        let stats = stats.map_err(|error| failed("measure", &self.folder, &error.into()))?;
+        Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
     }
 
     /// Loads cached code, if the file exists and has a valid MAC.
@@ -163,7 +165,7 @@ impl Cache {
             let name = entry.file_name();
             if name
                 .to_str()
-                .is_some_and(|name| is_code(name) && !keys.contains(name))
+                .is_some_and(|name| is_cache_file(name) && !keys.contains(name))
             {
                 let path = entry.path();
                 tracing::info!(path = %path.display(), "removing unused compiled code from the cache");
@@ -187,7 +189,7 @@ impl Cache {
                 }
             });
         };
-        eviction::trim(&self.folder, is_code, capacity);
+        eviction::trim(&self.folder, is_cache_file, capacity);
         Ok(())
     }
 
@@ -216,7 +218,7 @@ impl Cache {
             fs::rename(&temporary, &path)
         };
         match write() {
-            // A node that shares the folder has just started, and removed what was unfinished.
+            // Another node that shares the directory has just started, and deleted the temporary file.
             Err(gone) if gone.kind() == io::ErrorKind::NotFound => Ok(()),
             written => written.map_err(|source| {
                 // What cannot be removed now is removed at the next start.
@@ -242,7 +244,7 @@ fn program() -> Option<String> {
 }
 
 /// Whether a file is named after a plugin's digest. An operator may have chosen a folder with other things in it.
-fn is_code(name: &str) -> bool {
+fn is_cache_file(name: &str) -> bool {
     let digest = name.split_once('-').unwrap_or_default().0;
     digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

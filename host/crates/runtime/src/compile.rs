@@ -66,14 +66,14 @@ impl Compiled {
                  {obstacle}"
             )));
         }
-        let wrong = |error| StageError::Contract(format!("invalid schema: {error}"));
-        Schema::decode(bytes).map(Some).map_err(wrong)
+        let invalid_schema = |error| StageError::Contract(format!("invalid schema: {error}"));
+        Schema::decode(bytes).map(Some).map_err(invalid_schema)
     }
 }
 
 /// Compiles a component on a thread with `stack_bytes` of stack, reusing the code cached in `functions`.
 pub(crate) fn compile(
-    order: &CompileOptions,
+    options: &CompileOptions,
     bytes: &[u8],
     functions: Option<Arc<Functions>>,
     stack_bytes: usize,
@@ -81,7 +81,7 @@ pub(crate) fn compile(
     thread::scope(|scope| {
         let compiler = thread::Builder::new().stack_size(stack_bytes);
         let compiler =
-            compiler.spawn_scoped(scope, || compile_on_this_thread(order, bytes, functions));
+            compiler.spawn_scoped(scope, || compile_on_this_thread(options, bytes, functions));
         let failed = |error| StageError::Compiler(format!("cannot start a thread: {error}"));
         let compiled = compiler.map_err(failed)?.join();
         compiled
@@ -90,16 +90,16 @@ pub(crate) fn compile(
 }
 
 fn compile_on_this_thread(
-    order: &CompileOptions,
+    options: &CompileOptions,
     bytes: &[u8],
     functions: Option<Arc<Functions>>,
 ) -> Result<Compiled, StageError> {
-    let inspection = inspect(bytes, &order.caps)?;
-    let instrumented = match order.depth_counter {
-        true => instrument(bytes, &inspection, &order.epoch)?,
+    let inspection = inspect(bytes, &options.caps)?;
+    let instrumented = match options.depth_counter {
+        true => instrument(bytes, &inspection, &options.epoch)?,
         false => bytes.to_vec(),
     };
-    let imaged = match order.epoch.images {
+    let imaged = match options.epoch.images {
         true => image::instrument(&instrumented, &inspection)?,
         false => Err(Obstacle::Epoch),
     };
@@ -108,31 +108,31 @@ fn compile_on_this_thread(
         Err(obstacle) => (instrumented, Err(obstacle)),
     };
     let lines = Lines::read(bytes, &instrumented).unwrap_or_default();
-    let mut config = deterministic_config(&order.epoch);
+    let mut config = deterministic_config(&options.epoch);
     config.generate_address_map(!lines.is_empty());
     if let Some(functions) = functions.clone() {
-        let kept = config.enable_incremental_compilation(functions);
-        kept.map_err(compile_error)?;
+        let enabled = config.enable_incremental_compilation(functions);
+        enabled.map_err(compile_error)?;
     }
     // Split only imaged plugins, which need no adapter code between components, and only without line tables, whose
     // offsets refer to the whole component.
-    let may_split = order.optimiser && MEASURED && globals.is_ok() && lines.is_empty();
+    let may_split = options.optimiser && MEASURED && globals.is_ok() && lines.is_empty();
     let parts = functions.filter(|_| may_split).and_then(|functions| {
         let split = split(&instrumented, inspection.core_imports())?;
         // On failure, compile the whole component, so that the result matches a node without a cache.
-        compile_in_parts(&order.epoch, &split, &inspection, &config, &functions).ok()?
+        compile_in_parts(&options.epoch, &split, &inspection, &config, &functions).ok()?
     });
     let (component, libraries, loaded) = match parts {
         Some(parts) => parts,
         None => {
             let machine_code = |level| machine_code(config.clone(), &instrumented, level);
-            let whole = native(order, &inspection, machine_code)?;
+            let whole = compile_whole(options, &inspection, machine_code)?;
             (whole, Libraries::default(), Loaded::default())
         }
     };
     let budgets = Budgets::new(u64::MAX, None);
     let guest = Guest::link(
-        order.epoch,
+        options.epoch,
         &component,
         &loaded,
         &budgets,
@@ -146,8 +146,8 @@ fn compile_on_this_thread(
         return Err(StageError::Composed);
     }
     let compiled = Compiled {
-        name: label("name", name)?,
-        version: label("version", version)?,
+        name: parse_label("name", name)?,
+        version: parse_label("version", version)?,
         code,
         instance_bytes: inspection.instance_bytes,
         lines,
@@ -155,11 +155,12 @@ fn compile_on_this_thread(
         schema,
         libraries,
     };
-    compiled.schema(&order.epoch)?;
+    compiled.schema(&options.epoch)?;
     Ok(compiled)
 }
 
-/// Compiles each library and then the rest, with the optimiser. Returns `None` if a frame exceeds its estimate.
+/// Compiles each library (a core module that is cached separately) and then the rest of the component, with the
+/// optimiser. Returns `None` if a native stack frame is larger than the stack overflow check assumes.
 fn compile_in_parts(
     epoch: &Epoch,
     split: &Split<'_>,
@@ -180,7 +181,7 @@ fn compile_in_parts(
     };
     let component = machine_code(config.clone(), &split.component, OptLevel::Speed)?;
     let loaded = libraries.load(component.engine())?;
-    let (mut fits, mut within) = (true, Vec::new());
+    let (mut fits, mut embedded_modules) = (true, Vec::new());
     for (number, facts) in inspection.modules.iter().enumerate() {
         match split
             .libraries
@@ -188,24 +189,24 @@ fn compile_in_parts(
             .position(|library| library.number == number)
         {
             Some(index) => fits &= frames::fit_library(&loaded.modules[index], facts),
-            None => within.push(facts),
+            None => embedded_modules.push(facts),
         }
     }
-    fits &= frames::fit(&component, &within)?;
+    fits &= frames::fit(&component, &embedded_modules)?;
     Ok(fits.then_some((component, libraries, loaded)))
 }
 
 /// Compiles with the optimiser, and falls back to unoptimised code if a stack frame exceeds its estimate.
-fn native(
-    order: &CompileOptions,
+fn compile_whole(
+    options: &CompileOptions,
     inspection: &Inspection,
     machine_code: impl Fn(OptLevel) -> Result<Component, StageError>,
 ) -> Result<Component, StageError> {
-    if !order.depth_counter {
+    if !options.depth_counter {
         return machine_code(OptLevel::Speed);
     }
     let modules = Vec::from_iter(&inspection.modules);
-    if order.optimiser && MEASURED {
+    if options.optimiser && MEASURED {
         let component = machine_code(OptLevel::Speed)?;
         if frames::fit(&component, &modules)? {
             return Ok(component);
@@ -242,7 +243,7 @@ fn compile_error(error: wasmtime::Error) -> StageError {
     StageError::Compile(format!("{error:#}"))
 }
 
-fn label(field: &str, bytes: Vec<u8>) -> Result<String, StageError> {
+fn parse_label(field: &str, bytes: Vec<u8>) -> Result<String, StageError> {
     String::from_utf8(bytes)
         .ok()
         .filter(|text| !text.is_empty() && text.len() <= MAX_LABEL && printable(text) == *text)

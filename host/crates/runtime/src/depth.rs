@@ -33,7 +33,8 @@ const SHADOW_CHECK_LEN: usize = 6;
 /// The number of instructions in a wrapped body's epilogue.
 const EPILOGUE_LEN: usize = 5;
 
-/// The function that traps when the stack is used up; the innermost frame of such a trap.
+/// The name of the function that traps when the stack is exhausted. The host recognises a stack overflow by finding
+/// this name in the innermost frame.
 pub(crate) const TRIP_NAME: &str = "coracle: stack exhausted";
 
 /// Adds the counter to every core module of a validated component.
@@ -78,7 +79,7 @@ pub(crate) fn instrument(
     })
 }
 
-/// Returns the prologue's length, given the total number of added instructions. The originals follow one for one.
+/// Returns the number of instructions added before a function's body, given the total number added to the function.
 pub(crate) fn prologue_len(added: usize) -> usize {
     match added {
         ..=SHADOW_CHECK_LEN => added,
@@ -96,14 +97,14 @@ struct Pass<'a> {
 
 /// Selects the functions to count: those whose call tree is unknown, recursive or large.
 fn counted_functions(module: &ModuleFacts, epoch: &Epoch) -> Vec<bool> {
-    tree_bytes(module, epoch)
+    call_tree_bytes(module, epoch)
         .into_iter()
         .map(|bytes| bytes.is_none_or(|b| b > UNCOUNTED_BYTES))
         .collect()
 }
 
 /// Returns the stack size of each function's call tree, or `None` if it has an import, an indirect call or a cycle.
-fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
+fn call_tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
     enum State {
         New,
         Open,
@@ -124,7 +125,7 @@ fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
                 path.pop();
                 continue;
             }
-            if matches!(states[function], State::New) && !is_opaque(facts, module) {
+            if matches!(states[function], State::New) && !has_unknown_callees(facts, module) {
                 states[function] = State::Open;
                 let fresh = facts.calls.iter().filter_map(|call| callee(*call));
                 path.extend(fresh.filter(|callee| matches!(states[*callee], State::New)));
@@ -137,7 +138,7 @@ fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
                     _ => None,
                 }
             });
-            let known = deepest.filter(|_| !is_opaque(facts, module));
+            let known = deepest.filter(|_| !has_unknown_callees(facts, module));
             states[function] =
                 State::Done(known.map(|bytes| bytes.saturating_add(frame(facts, module, epoch))));
             path.pop();
@@ -153,14 +154,15 @@ fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
     states.into_iter().map(done).collect()
 }
 
-fn is_opaque(function: &FunctionFacts, module: &ModuleFacts) -> bool {
+/// Returns whether the function calls an import or makes an indirect call, so that its call tree is unknown.
+fn has_unknown_callees(function: &FunctionFacts, module: &ModuleFacts) -> bool {
     let mut calls = function.calls.iter();
     function.indirect || calls.any(|call| *call < module.imported_functions)
 }
 
 /// Returns the bytes that a function subtracts from the counter.
 fn frame(function: &FunctionFacts, module: &ModuleFacts, epoch: &Epoch) -> u64 {
-    match is_opaque(function, module) {
+    match has_unknown_callees(function, module) {
         true => function.frame + epoch.import_frame,
         false => function.frame,
     }
@@ -179,10 +181,10 @@ impl ModulePass<'_> {
         const GLOBAL: u8 = wasm_encoder::SectionId::Global as u8;
         const CODE: u8 = wasm_encoder::SectionId::Code as u8;
         // Sections that come after the globals (tags, 13, come before).
-        const LATER: [u8; 6] = [7, 8, 9, 10, 11, 12];
+        const SECTIONS_AFTER_GLOBALS: [u8; 6] = [7, 8, 9, 10, 11, 12];
         let mut has_global = false;
         let mut out = rewrite_sections(bytes, |id, data, out| {
-            if LATER.contains(&id) && !has_global {
+            if SECTIONS_AFTER_GLOBALS.contains(&id) && !has_global {
                 has_global = true;
                 push_section(out, GLOBAL, &appended(&[0], &self.globals())?);
             }
@@ -202,8 +204,8 @@ impl ModulePass<'_> {
         Ok(out)
     }
 
-    /// Type of the trip function, then one per wrapped function with several results: a block can
-    /// name these only by a type.
+    /// Encodes the added types: the trap function's type, and a block type for each wrapped function with several
+    /// results. WebAssembly requires a type index for such a block.
     fn types(&self) -> Vec<u8> {
         let mut types = TypeSection::new();
         types.ty().function([], []);
@@ -275,7 +277,7 @@ impl ModulePass<'_> {
             let body = body?;
             if !counted {
                 match facts.shadow {
-                    Some(shadow) => code.raw(&self.checked(data, &body, shadow)?),
+                    Some(shadow) => code.raw(&self.with_shadow_check(data, &body, shadow)?),
                     None => code.raw(&data[body.range()]),
                 };
                 continue;
@@ -288,7 +290,7 @@ impl ModulePass<'_> {
                     BlockType::FunctionType(block_type)
                 }
             };
-            code.raw(&self.wrapped(data, &body, facts, block)?);
+            code.raw(&self.with_depth_counter(data, &body, facts, block)?);
         }
         let mut trip = Function::new([]);
         trip.instruction(&Instruction::Unreachable)
@@ -298,7 +300,7 @@ impl ModulePass<'_> {
     }
 
     /// Prepends a check that the function's frame fits on the shadow stack.
-    fn checked(
+    fn with_shadow_check(
         &self,
         data: &[u8],
         body: &FunctionBody<'_>,
@@ -325,7 +327,8 @@ impl ModulePass<'_> {
         }
     }
 
-    fn wrapped(
+    /// Wraps a function's body in code that subtracts its frame from the counter and adds it back afterwards.
+    fn with_depth_counter(
         &self,
         data: &[u8],
         body: &FunctionBody<'_>,
@@ -333,7 +336,7 @@ impl ModulePass<'_> {
         block: BlockType,
     ) -> Result<Vec<u8>, StageError> {
         let frame = as_i32(frame(facts, self.facts, self.pass.epoch));
-        let left = self.facts.globals;
+        let counter_global = self.facts.globals;
         let mut operators = body.get_operators_reader()?;
         let mut copied = operators.original_position();
         let mut out = data[body.range().start..copied].to_vec();
@@ -341,11 +344,11 @@ impl ModulePass<'_> {
             self.shadow_check(shadow, &mut out);
         }
         for instruction in [
-            Instruction::GlobalGet(left),
+            Instruction::GlobalGet(counter_global),
             Instruction::I32Const(frame),
             Instruction::I32Sub,
-            Instruction::GlobalSet(left),
-            Instruction::GlobalGet(left),
+            Instruction::GlobalSet(counter_global),
+            Instruction::GlobalGet(counter_global),
             Instruction::I32Const(0),
             Instruction::I32LtS,
             Instruction::If(BlockType::Empty),
@@ -374,10 +377,10 @@ impl ModulePass<'_> {
         // The body's own `end` now closes the block.
         out.extend(&data[copied..body.range().end]);
         let epilogue: [_; EPILOGUE_LEN] = [
-            Instruction::GlobalGet(left),
+            Instruction::GlobalGet(counter_global),
             Instruction::I32Const(frame),
             Instruction::I32Add,
-            Instruction::GlobalSet(left),
+            Instruction::GlobalSet(counter_global),
             Instruction::End,
         ];
         for instruction in epilogue {

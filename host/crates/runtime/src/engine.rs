@@ -290,7 +290,7 @@ impl Engine {
                 return loaded;
             }
         }
-        let order = CompileOptions {
+        let compile_options = CompileOptions {
             epoch: *epoch,
             caps: self.caps,
             optimiser: self.optimiser,
@@ -301,7 +301,7 @@ impl Engine {
         let packs = packs.map(|(cache, tenant)| Arc::new(cache.packs(&key, tenant)));
         let store = packs.clone().map(|packs| packs as Arc<dyn Store>);
         let compiled = match &self.compiler {
-            Some(compiler) => match compiler.compile(&order, bytes, store.as_deref()) {
+            Some(compiler) => match compiler.compile(&compile_options, bytes, store.as_deref()) {
                 // Caching costs time and memory, which must not cause a plugin's rejection. Retry without it.
                 Err(StageError::TooDear { .. }) if store.is_some() => {
                     drop((store, packs));
@@ -310,7 +310,7 @@ impl Engine {
                 compiled => compiled?,
             },
             None => compile(
-                &order,
+                &compile_options,
                 bytes,
                 store.map(Functions::new),
                 compile::STACK_BYTES,
@@ -416,7 +416,7 @@ pub(crate) fn deterministic_config(epoch: &Epoch) -> Config {
         .operator_cost(costs)
         .epoch_interruption(false)
         .max_wasm_stack(WASM_STACK_BYTES)
-        // Unused, but checked against the line above.
+        // No guest runs asynchronously, but wasmtime requires this to be at least `max_wasm_stack`.
         .async_stack_size(STACK_BYTES)
         // Disable copy-on-write initialisation. It spends no fuel on data segments and is not available on every
         // system, so replicas would use different amounts of fuel.

@@ -36,14 +36,14 @@ pub(crate) fn trim(
         })
         .collect();
     files.sort_unstable();
-    let (mut kept, mut room) = (Vec::new(), capacity.bytes);
-    for (used, bytes, path) in files.into_iter().rev() {
-        let is_idle = used.elapsed().is_ok_and(|idle| idle > capacity.idle);
-        if is_idle || bytes > room || kept.len() == capacity.files {
+    let (mut kept, mut remaining_bytes) = (Vec::new(), capacity.bytes);
+    for (last_used, bytes, path) in files.into_iter().rev() {
+        let is_idle = last_used.elapsed().is_ok_and(|idle| idle > capacity.idle);
+        if is_idle || bytes > remaining_bytes || kept.len() == capacity.files {
             // Another process may have removed the file. Other failures are retried next time.
             let _ = fs::remove_file(path);
         } else {
-            room -= bytes;
+            remaining_bytes -= bytes;
             kept.push(path);
         }
     }

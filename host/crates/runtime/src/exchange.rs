@@ -25,12 +25,12 @@ const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_IN_FLIGHT: usize = 4;
 
 thread_local! {
-    static TIME_BESIDE: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static HELPER_CPU_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Returns the CPU time of this thread's `snapshot` and `restore` calls, which its own CPU clock does not include.
 pub fn time_beside() -> Duration {
-    TIME_BESIDE.get()
+    HELPER_CPU_TIME.get()
 }
 
 /// The guest's end of a sink. Buffered bytes are flushed on drop.
@@ -38,7 +38,7 @@ pub fn time_beside() -> Duration {
 pub(crate) struct SinkPort {
     chunks: BufWriter<Outgoing>,
     pub(crate) limit: u64,
-    left: u64,
+    remaining_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -60,10 +60,10 @@ impl Write for Outgoing {
 impl SinkPort {
     /// Writes `bytes`, or returns false if they would exceed the snapshot's limit.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<bool, HostError> {
-        let Some(left) = self.left.checked_sub(bytes.len() as u64) else {
+        let Some(remaining_bytes) = self.remaining_bytes.checked_sub(bytes.len() as u64) else {
             return Ok(false);
         };
-        self.left = left;
+        self.remaining_bytes = remaining_bytes;
         let written = self.chunks.write_all(bytes);
         written.map_err(|_| HostError("cannot write the snapshot".into()))?;
         Ok(true)
@@ -111,16 +111,16 @@ pub(crate) fn with_sink<T: Send>(
     limit: u64,
     call: impl FnOnce(SinkPort) -> Result<T, Fault> + Send,
 ) -> Result<T, Fault> {
-    let (chunks, arriving) = sync_channel(CHUNKS_IN_FLIGHT);
+    let (chunks, receiver) = sync_channel(CHUNKS_IN_FLIGHT);
     let port = SinkPort {
         chunks: BufWriter::with_capacity(CHUNK_BYTES, Outgoing(chunks)),
         limit,
-        left: limit,
+        remaining_bytes: limit,
     };
     run_concurrently(
         move || call(port),
         move || {
-            arriving
+            receiver
                 .iter()
                 .try_for_each(|chunk: Vec<u8>| sink.write(&chunk))
         },
@@ -177,10 +177,10 @@ fn run_concurrently<T: Send>(
             })
             .map_err(|error| Fault::NoRoom(format!("cannot start a thread: {error}")))?;
         let served = serve();
-        let (result, took) = guest
+        let (result, cpu_time) = guest
             .join()
             .map_err(|_| Fault::Host("a guest call panicked".into()))?;
-        TIME_BESIDE.set(time_beside() + Duration::try_from(took).unwrap_or_default());
+        HELPER_CPU_TIME.set(time_beside() + Duration::try_from(cpu_time).unwrap_or_default());
         served.map_err(Fault::Host)?;
         result
     })

@@ -166,8 +166,8 @@ impl Guest {
         let images = images.chain([component.image_range()]);
         let sizes = images.map(|image| image.end.addr() - image.start.addr());
         let bytes = sizes.sum::<usize>() + lines.bytes();
-        let room = code.grow(bytes as u64);
-        room.map_err(|none| StageError::NoMemory(none.to_string()))?;
+        let reserved = code.grow(bytes as u64);
+        reserved.map_err(|none| StageError::NoMemory(none.to_string()))?;
         let parts = component.resources_required();
         let memories = parts.map_or(libraries.memories, |parts| u64::from(parts.num_memories));
         let linked = linker(component).and_then(|mut linker| {
@@ -200,13 +200,13 @@ impl Guest {
     }
 
     /// Creates an instance in its own store, using part of the start fuel and a constant environment. `is_frozen`
-    /// reserves memory for images, if the plugin allows them. `left` holds memories to reuse.
+    /// reserves memory for images, if the plugin allows them. `reusable_memories` holds memories to reuse.
     pub(crate) fn instantiate(
         &self,
         limits: &Limits,
         settings: Settings,
         is_frozen: bool,
-        left: Vec<Memory>,
+        reusable_memories: Vec<Memory>,
         (speaker, is_silent): (Option<Arc<dyn Speaker>>, bool),
     ) -> Result<(Store<Data>, Functions, Option<Body>), Fault> {
         let engine = self.pre.engine();
@@ -214,8 +214,9 @@ impl Guest {
         addresses
             .grow(self.addresses)
             .map_err(|none| Fault::NoRoom(none.to_string()))?;
-        let mut own = self.budgets.memory.share();
-        own.grow(self.instance_bytes)
+        let mut instance_share = self.budgets.memory.share();
+        instance_share
+            .grow(self.instance_bytes)
             .map_err(|none| Fault::NoRoom(none.to_string()))?;
         let log_handle = LogHandle {
             log_limiter: Arc::clone(&self.log_limiter),
@@ -224,7 +225,7 @@ impl Guest {
         };
         let mut store = Store::new(
             engine,
-            self.data(limits, settings, [addresses, own], log_handle),
+            self.data(limits, settings, [addresses, instance_share], log_handle),
         );
         if is_frozen && self.globals.is_ok() {
             store.data_mut().limiter.count_images();
@@ -235,8 +236,9 @@ impl Guest {
         store
             .set_fuel(limits.start_fuel)
             .map_err(|error| Fault::Host(format!("{error:#}")))?;
-        let (bound, memories) = with_memories(left, || self.pre.instantiate(&mut store))
-            .map_err(|error| classify(&error, store.data_mut()))?;
+        let (bound, memories) =
+            with_memories(reusable_memories, || self.pre.instantiate(&mut store))
+                .map_err(|error| classify(&error, store.data_mut()))?;
         let functions = Functions::bind(&self.exports, &bound, &mut store).ok_or_else(|| {
             Fault::Host(
                 "an exported function that was found when the plugin was compiled is missing"
@@ -253,12 +255,18 @@ impl Guest {
         &self,
         limits: &Limits,
         settings: Settings,
-        taken: [Share; 2],
+        reservations: [Share; 2],
         log_handle: LogHandle,
     ) -> Data {
         let (memory, lines) = (self.budgets.memory.share(), Arc::clone(&self.lines));
         Data::new(
-            self.epoch, limits, settings, memory, taken, log_handle, lines,
+            self.epoch,
+            limits,
+            settings,
+            memory,
+            reservations,
+            log_handle,
+            lines,
         )
     }
 

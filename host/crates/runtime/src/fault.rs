@@ -60,7 +60,7 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     if lacks_memory(error) {
         return Fault::NoRoom(error.root_cause().to_string());
     }
-    if is_local(error) {
+    if is_host_fault(error) {
         return Fault::Host(format!("{error:#}"));
     }
     let class = class(error, data.limiter.refused());
@@ -68,8 +68,8 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     lines.extend(data.output.iter().flat_map(Output::last_lines));
     // Remove Rust's hint about backtraces: a guest has no environment variables, and its stack trace follows anyway.
     lines.retain(|line| !line.starts_with("note: run with `RUST_BACKTRACE"));
-    let silent = lines.len() == 1;
-    lines.extend(stack(error, &data.lines, silent));
+    let printed_nothing = lines.len() == 1;
+    lines.extend(stack_trace(error, &data.lines, printed_nothing));
     let limit = hit(error, class, data);
     failed(class, Explanation { lines, limit })
 }
@@ -106,9 +106,9 @@ fn cause(error: &wasmtime::Error) -> String {
     messages.collect::<Vec<_>>().join(": ")
 }
 
-/// Returns the guest's named stack frames, innermost first. A guest that was not `silent` may have printed its own.
-fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
-    if !silent && error.is::<GuestError>() {
+/// Returns the guest's named stack frames, innermost first. A guest with output may have printed its own trace.
+fn stack_trace(error: &wasmtime::Error, source: &Lines, printed_nothing: bool) -> Vec<String> {
+    if !printed_nothing && error.is::<GuestError>() {
         // The guest printed its own diagnostics and exited.
         return Vec::new();
     }
@@ -125,7 +125,7 @@ fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     lines.drain(..panic.map_or(0, |last| last + 1));
     // Collapse the repeated frames of a recursion.
     lines.dedup();
-    match silent && lines.is_empty() && !frames.is_empty() {
+    match printed_nothing && lines.is_empty() && !frames.is_empty() {
         true => vec![
             "no stack trace is available, because the plugin was built without function names"
                 .into(),
@@ -154,7 +154,7 @@ fn lacks_memory(error: &wasmtime::Error) -> bool {
 /// Returns true for a host fault. All such errors are typed: they come from our imports, the operating system, or an
 /// engine bug. A native stack overflow counts too, because it depends on the machine and compiler. The depth counter
 /// exists to prevent it.
-fn is_local(error: &wasmtime::Error) -> bool {
+fn is_host_fault(error: &wasmtime::Error) -> bool {
     error.is::<HostError>()
         || error.is::<Errno>()
         || error.is::<io::Error>()
@@ -167,7 +167,7 @@ fn class(error: &wasmtime::Error, grow_refused: bool) -> FailureClass {
     let refused = error.downcast_ref::<GuestError>().map(|guest| guest.class);
     match (trap, refused) {
         (Some(Trap::OutOfFuel), _) => FailureClass::Fuel,
-        (Some(Trap::UnreachableCodeReached), _) if tripped(error) => FailureClass::Stack,
+        (Some(Trap::UnreachableCodeReached), _) if is_stack_overflow(error) => FailureClass::Stack,
         (_, Some(class)) if class != FailureClass::Trap => class,
         // A failure after a refused allocation is almost always caused by that refusal.
         _ if grow_refused => FailureClass::Memory,
@@ -184,7 +184,7 @@ pub(crate) fn failed(class: FailureClass, detail: Explanation) -> Fault {
 }
 
 /// Whether the innermost frame is the function that the depth counter calls when it trips.
-fn tripped(error: &wasmtime::Error) -> bool {
+fn is_stack_overflow(error: &wasmtime::Error) -> bool {
     error
         .downcast_ref::<WasmBacktrace>()
         .and_then(|trace| trace.frames().first())

@@ -1,4 +1,5 @@
-//! Checks that native stack frames do not exceed the depth counter's estimates.
+//! Checks that native stack frames do not exceed the estimates of the *depth counter*, which is code added to a plugin
+//! that makes stack overflows deterministic.
 //!
 //! The counter estimates a frame from the function's locals and operands ([`crate::inspect`]), so that all replicas
 //! count alike. Compiled code may need more. If a function computes 1,500 products, calls itself, and computes them
@@ -7,8 +8,6 @@
 //! estimate, and thus the replicated behaviour, does not change.
 //!
 //! Only x86-64 and aarch64 code can be measured. Other processors always run unoptimised code.
-//!
-//! The *depth counter* is code added to a plugin that makes stack overflows deterministic.
 
 mod aarch64;
 mod x86_64;
@@ -30,9 +29,9 @@ const NATIVE_PER_ESTIMATED: u64 = 4;
 /// The maximum native frame of a leaf function.
 const LEAF_BYTES: u64 = 1 << 20;
 
-/// The maximum native frame of a function without an estimate. It is a quarter of the extra space for a function that
-/// calls out of its module.
-const OTHER_BYTES: u64 = 512;
+/// The maximum native frame of a function that the engine or the host generated, and that therefore has no estimate.
+/// Such a function runs on the extra space (`Epoch::import_frame`) of its caller, and may use a quarter of that space.
+const GENERATED_FRAME_BYTES: u64 = 512;
 
 /// Returns true if every frame is within its estimate. `modules` lists the plugin's modules in this component.
 ///
@@ -41,16 +40,17 @@ const OTHER_BYTES: u64 = 512;
 /// wasmtime#14354 is an infinite recursion in such code.
 pub(crate) fn fit(component: &Component, modules: &[&ModuleFacts]) -> Result<bool, StageError> {
     let text = component.text();
-    let own = |function: &ModuleFunction| function.module.as_u32() >= modules.len() as u32;
-    let between: BTreeSet<usize> = component
+    // Modules after the plugin's own are adapters, which the engine generates for calls between components.
+    let is_adapter = |function: &ModuleFunction| function.module.as_u32() >= modules.len() as u32;
+    let adapter_offsets: BTreeSet<usize> = component
         .functions()
-        .filter(own)
+        .filter(is_adapter)
         .map(|function| function.offset)
         .collect();
     let mut fits = true;
     for function in component.functions() {
         let code = &text[function.offset..][..function.len];
-        if own(&function) && calls(code, function.offset, &between) {
+        if is_adapter(&function) && calls(code, function.offset, &adapter_offsets) {
             return Err(StageError::Composed);
         }
         let module = modules.get(function.module.as_u32() as usize);
@@ -69,18 +69,18 @@ pub(crate) fn fit_library(library: &Module, facts: &ModuleFacts) -> bool {
 
 fn max_frame_bytes(function: &ModuleFunction, module: Option<&ModuleFacts>) -> u64 {
     let estimate = module.and_then(|module| {
-        let own = function
+        let defined_index = function
             .index
             .as_u32()
             .checked_sub(module.imported_functions)?;
-        module.functions.get(own as usize)
+        module.functions.get(defined_index as usize)
     });
     match estimate {
         // A leaf appears at most once, at the top of the stack.
         Some(function) if function.calls.is_empty() && !function.indirect => LEAF_BYTES,
         Some(function) => NATIVE_PER_ESTIMATED * function.frame,
         // The depth counter's trap function, and adapters between components, whose callers' estimates cover them.
-        None => OTHER_BYTES,
+        None => GENERATED_FRAME_BYTES,
     }
 }
 

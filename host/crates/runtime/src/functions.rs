@@ -63,7 +63,8 @@ pub(crate) struct Functions {
 }
 
 thread_local! {
-    /// The thread's processor time at its last miss. The engine compiles the function there, and then inserts it.
+    /// The thread's CPU time at its last cache miss. The engine compiles and inserts the function on the same thread,
+    /// so the time until `insert` is the compile time.
     static MISSED_AT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 

@@ -172,20 +172,20 @@ fn reader() -> (Parser, Validator) {
 impl Inspection {
     /// Returns the number of memories in all instances.
     pub(crate) fn memories(&self) -> u64 {
-        self.over_instances(|module| module.memories)
+        self.sum_over_instances(|module| module.memories)
     }
 
     /// Returns the number of imports of all instances.
     pub(crate) fn core_imports(&self) -> u64 {
-        self.over_instances(|module| module.imports)
+        self.sum_over_instances(|module| module.imports)
     }
 
     /// Sums a value over all core instances. An instance of an unknown module counts as the maximum.
-    fn over_instances(&self, of: fn(&ModuleFacts) -> u64) -> u64 {
-        let largest = self.modules.iter().map(of).max().unwrap_or(0);
+    fn sum_over_instances(&self, value_of: fn(&ModuleFacts) -> u64) -> u64 {
+        let largest = self.modules.iter().map(value_of).max().unwrap_or(0);
         let instances = self.instances.iter();
-        let each =
-            instances.map(|module| module.map_or(largest, |module| of(&self.modules[module])));
+        let each = instances
+            .map(|module| module.map_or(largest, |module| value_of(&self.modules[module])));
         each.sum()
     }
 }
@@ -223,7 +223,7 @@ struct Walk<'a> {
     functions: u64,
     memories: u64,
     imports: Vec<String>,
-    exported: bool,
+    exports_machine: bool,
     inspection: Inspection,
 }
 
@@ -236,7 +236,7 @@ impl<'a> Walk<'a> {
             functions: 0,
             memories: 0,
             imports: Vec::new(),
-            exported: false,
+            exports_machine: false,
             inspection: Inspection::default(),
         }
     }
@@ -273,7 +273,7 @@ impl<'a> Walk<'a> {
             }
             self.payload(payload)?;
         }
-        self.verdict()
+        self.finish_checks()
     }
 
     fn payload(&mut self, payload: Payload<'_>) -> Result<(), StageError> {
@@ -364,7 +364,7 @@ impl<'a> Walk<'a> {
             Payload::ComponentExportSection(section) if self.open.len() == 1 => {
                 for export in section {
                     let export = export?;
-                    self.exported |= export.name.name == MACHINE
+                    self.exports_machine |= export.name.name == MACHINE
                         && export.kind == ComponentExternalKind::Instance;
                 }
             }
@@ -380,11 +380,13 @@ impl<'a> Walk<'a> {
             .ok_or_else(|| StageError::Invalid("a core section outside of a core module".into()))
     }
 
-    fn verdict(mut self) -> Result<Inspection, StageError> {
+    fn finish_checks(mut self) -> Result<Inspection, StageError> {
         self.inspection.instances = std::mem::take(&mut self.structure.instances);
         self.caps
             .check("memories", self.inspection.memories(), self.caps.memories)?;
-        let bytes = self.inspection.over_instances(ModuleFacts::instance_bytes);
+        let bytes = self
+            .inspection
+            .sum_over_instances(ModuleFacts::instance_bytes);
         self.caps.check(
             "bytes for globals, functions and elements",
             bytes,
@@ -399,7 +401,7 @@ impl<'a> Walk<'a> {
         if !foreign.is_empty() {
             return Err(StageError::Imports(foreign));
         }
-        if !self.exported {
+        if !self.exports_machine {
             return Err(StageError::NoMachine);
         }
         Ok(self.inspection)
@@ -411,20 +413,20 @@ fn is_known_import(name: &str) -> bool {
     let Some((interface, version)) = name.split_once('@') else {
         return false;
     };
-    let on_track = |track: &str| {
+    let is_patch_of = |track: &str| {
         version
             .strip_prefix(track)
             .and_then(|rest| rest.strip_prefix('.'))
             .is_some_and(|patch| patch.parse::<u32>().is_ok())
     };
-    let on_tracks = || {
+    let is_contract_version = || {
         let mut tracks = CONTRACTS
             .iter()
             .filter_map(|contract| contract.rsplit_once('.'));
-        tracks.any(|(track, _)| on_track(track))
+        tracks.any(|(track, _)| is_patch_of(track))
     };
-    (CONTRACT_IMPORTS.contains(&interface) && on_tracks())
-        || (WASI_IMPORTS.contains(&interface) && on_track("0.2"))
+    (CONTRACT_IMPORTS.contains(&interface) && is_contract_version())
+        || (WASI_IMPORTS.contains(&interface) && is_patch_of("0.2"))
 }
 
 fn function_facts<T: wasmparser::WasmModuleResources>(

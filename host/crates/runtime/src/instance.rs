@@ -223,7 +223,7 @@ pub struct Instance {
 impl Instance {
     fn init(&mut self, environment: &Environment) -> Result<(), Fault> {
         // `init` gets the start fuel that remains after instantiation.
-        let fuel = self.store.get_fuel().map_err(host)?;
+        let fuel = self.store.get_fuel().map_err(host_fault)?;
         self.begin(
             environment,
             Random::new(environment, Call::Init, 0),
@@ -277,8 +277,8 @@ impl Instance {
             None if self.last.0 == environment.index => self.last.1,
             None => 0,
         };
-        let paid = count.clamp(1, self.store.data().epoch.group_commands);
-        let fuel = self.limits().command_fuel.saturating_mul(paid);
+        let fuelled_commands = count.clamp(1, self.store.data().epoch.group_commands);
+        let fuel = self.limits().command_fuel.saturating_mul(fuelled_commands);
         let framing = 4 + count * OUTCOME_HEADER as u64;
         let copied = self.limits().group_reply_bytes.saturating_add(framing);
         let random = match self.next_draws.take() {
@@ -296,7 +296,7 @@ impl Instance {
                 .typed::<(&[u8],), ApplyResult>(&*store)?
                 .call(store, (frame,))
         });
-        self.fuel_used += fuel - self.store.get_fuel().map_err(host)?.min(fuel);
+        self.fuel_used += fuel - self.store.get_fuel().map_err(host_fault)?.min(fuel);
         let (outcomes,) = called?;
         let replies = read(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
             self.poisoned = true;
@@ -311,7 +311,7 @@ impl Instance {
         &mut self,
         call: impl FnOnce(&mut Self) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
-        self.usable()?;
+        self.check_usable()?;
         self.body.iter_mut().for_each(Body::before_command);
         let before = (self.is_imaged() && !self.slack).then(page_faults);
         let replies = call(self);
@@ -325,7 +325,7 @@ impl Instance {
     }
 
     fn try_to_undo_queries(&mut self) -> Result<bool, Fault> {
-        self.usable()?;
+        self.check_usable()?;
         let body = self.body.as_mut().ok_or_else(not_imaged)?;
         match body.undo_queries(&mut self.store)? {
             UndoOutcome::InPlace => Ok(true),
@@ -382,7 +382,7 @@ impl Instance {
         self.limits().state_fuel_per_mib.saturating_mul(mib + 1)
     }
 
-    fn usable(&self) -> Result<(), Fault> {
+    fn check_usable(&self) -> Result<(), Fault> {
         if self.poisoned {
             return Err(Fault::Host(
                 "the instance is poisoned by an earlier failure".into(),
@@ -391,6 +391,8 @@ impl Instance {
         Ok(())
     }
 
+    /// Prepares a call. `fuel_from` names the limit that `fuel` comes from, and `copied` limits the bytes that the
+    /// engine may copy out of the guest.
     fn begin(
         &mut self,
         environment: &Environment,
@@ -398,7 +400,7 @@ impl Instance {
         (fuel_from, fuel): (&'static str, u64),
         copied: u64,
     ) -> Result<(), Fault> {
-        self.usable()?;
+        self.check_usable()?;
         self.store
             .data_mut()
             .begin_call(environment, random, fuel_from);
@@ -410,7 +412,7 @@ impl Instance {
             .clamp(MIN_COPIED_BYTES, MAX_COPIED_BYTES);
         let copied = copied.min(max_bytes);
         self.store.set_hostcall_fuel(copied_bytes(copied));
-        self.store.set_fuel(fuel).map_err(host)
+        self.store.set_fuel(fuel).map_err(host_fault)
     }
 
     /// Allows the current call to change rows.
@@ -437,11 +439,12 @@ impl Instance {
         let fuel = StateFuel::new(self.limits().state_fuel_per_mib, self.state_fuel());
         self.store.data_mut().state_fuel = fuel;
         let result = self.finish(call)?;
-        let left = self.store.get_fuel().map_err(host)?;
+        let left = self.store.get_fuel().map_err(host_fault)?;
         self.store.data_mut().state_fuel.note(left, 0);
         Ok(result)
     }
 
+    /// Makes the call that `begin` prepared. A failure poisons the instance.
     fn finish<T>(
         &mut self,
         call: impl FnOnce(&mut Store<Data>) -> wasmtime::Result<T>,
@@ -505,15 +508,15 @@ impl Machine for Instance {
     }
 
     fn abandon(&mut self) {
-        let was_sound = !std::mem::replace(&mut self.poisoned, true);
-        if let Some(body) = self.body.as_mut().filter(|_| was_sound && !self.slack) {
+        let was_usable = !std::mem::replace(&mut self.poisoned, true);
+        if let Some(body) = self.body.as_mut().filter(|_| was_usable && !self.slack) {
             body.leave();
         }
     }
 
     /// Runs a query with constant randomness and the time of `environment`.
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
-        self.usable()?;
+        self.check_usable()?;
         if let Some(body) = &mut self.body {
             body.before_query(&mut self.store)?;
         }
@@ -532,9 +535,12 @@ impl Machine for Instance {
         }
         let query = match self.query {
             Some(query) => query,
-            None => *self
-                .query
-                .insert(self.functions.query.typed(&self.store).map_err(host)?),
+            None => *self.query.insert(
+                self.functions
+                    .query
+                    .typed(&self.store)
+                    .map_err(host_fault)?,
+            ),
         };
         let (answer,) = self.finish(|store| query.call(store, (request.to_vec(),)))?;
         // With tables, the engine's copy budget exceeds the reply limit, so check the limit here.
@@ -545,7 +551,7 @@ impl Machine for Instance {
             let error = FrameError::TooLarge { bytes, limit };
             return Err(bad_outcomes(&error, self.limits()));
         }
-        let left = self.store.get_fuel().map_err(host)?;
+        let left = self.store.get_fuel().map_err(host_fault)?;
         self.fuel_used += query_fuel.saturating_sub(left);
         Ok(match answer {
             Ok(bytes) => Reply::Ok(bytes.into()),
@@ -575,11 +581,11 @@ impl Machine for Instance {
 
     /// Writes a portable snapshot. Exceeding the size limit is a [`FailureClass::BadResult`].
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
-        let in_proportion = self.memory_bytes().saturating_mul(SNAPSHOT_PER_MEMORY);
+        let proportional_limit = self.memory_bytes().saturating_mul(SNAPSHOT_PER_MEMORY);
         let limit = self
             .limits()
             .snapshot_bytes
-            .min(in_proportion.saturating_add(1 << 20));
+            .min(proportional_limit.saturating_add(1 << 20));
         with_sink(sink, limit, |port| {
             self.store.data_mut().sink = Some(port);
             let written = self.call_snapshot(environment);
@@ -597,7 +603,7 @@ impl Machine for Instance {
     }
 
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
-        self.usable()?;
+        self.check_usable()?;
         let body = self.body.as_mut().ok_or_else(not_imaged)?;
         let frozen = body.freeze(&mut self.store, &self.guest.budgets, self.last);
         self.poisoned = frozen.is_err();
@@ -663,7 +669,7 @@ fn not_imaged() -> Fault {
     Fault::Host("the plugin does not support memory images".into())
 }
 
-fn host(error: wasmtime::Error) -> Fault {
+fn host_fault(error: wasmtime::Error) -> Fault {
     Fault::Host(format!("{error:#}"))
 }
 

@@ -161,16 +161,16 @@ fn module_type(types: TypesRef<'_>) -> Option<ModuleType> {
     let mut module = ModuleType::new();
     for (from, name, entity) in types.core_imports()? {
         let ty = entity_type(entity, types, &mut module)?;
-        module.import(short(from)?, short(name)?, ty);
+        module.import(within_name_limit(from)?, within_name_limit(name)?, ty);
     }
     for (name, entity) in types.core_exports()? {
         let ty = entity_type(entity, types, &mut module)?;
-        module.export(short(name)?, ty);
+        module.export(within_name_limit(name)?, ty);
     }
     Some(module)
 }
 
-fn short(name: &str) -> Option<&str> {
+fn within_name_limit(name: &str) -> Option<&str> {
     (name.len() <= MAX_NAME_BYTES).then_some(name)
 }
 

@@ -26,8 +26,8 @@ pub(crate) struct Limiter {
     hit: Option<(&'static str, u64)>,
     /// The instance's reservation of the node's memory.
     share: Share,
-    /// The bytes reserved per byte of linear memory.
-    times: u64,
+    /// The bytes reserved per byte of linear memory: 2 if images are taken, and otherwise 1.
+    reservation_factor: u64,
 }
 
 impl Limiter {
@@ -40,13 +40,13 @@ impl Limiter {
             refused: false,
             hit: None,
             share,
-            times: 1,
+            reservation_factor: 1,
         }
     }
 
     /// Doubles future reservations to cover images. They are reserved on growth, because a freeze cannot be refused.
     pub(crate) fn count_images(&mut self) {
-        self.times = 2;
+        self.reservation_factor = 2;
     }
 
     /// Changes the limits. Existing allocations remain, even if they exceed the new limits.
@@ -116,7 +116,7 @@ impl ResourceLimiter for Limiter {
         );
         if granted {
             self.share
-                .grow(self.times * desired.saturating_sub(current) as u64)?;
+                .grow(self.reservation_factor * desired.saturating_sub(current) as u64)?;
         }
         Ok(granted)
     }

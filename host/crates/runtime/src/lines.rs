@@ -64,9 +64,9 @@ impl Lines {
             for (body, changed) in old.bodies.iter().zip(&new.bodies) {
                 let (before, after) = (offsets(body)?, offsets(changed)?);
                 let prologue = prologue_len(after.len().saturating_sub(before.len()));
-                for (was, is) in before.iter().zip(after.iter().skip(prologue)) {
-                    let row = table.range(..=(was - old.code) as u64).next_back();
-                    lines.push(*is, row.and_then(|(_, line)| *line));
+                for (old_offset, new_offset) in before.iter().zip(after.iter().skip(prologue)) {
+                    let row = table.range(..=(old_offset - old.code) as u64).next_back();
+                    lines.push(*new_offset, row.and_then(|(_, line)| *line));
                 }
                 lines.push(changed.range().end, None);
             }

@@ -21,7 +21,7 @@ pub(crate) type NewestTree = Arc<Mutex<Weak<Slot>>>;
 /// A write budget that checks for disk space once per `STEP_BYTES`.
 pub(crate) struct WriteBudget {
     room: Room,
-    left: u64,
+    remaining_bytes: u64,
 }
 
 pub(crate) struct Filters {
@@ -32,24 +32,24 @@ pub(crate) struct Filters {
 struct Filter {
     newest: NewestTree,
     live: Arc<Live>,
-    allowance: WriteBudget,
+    budget: WriteBudget,
 }
 
 impl WriteBudget {
     pub(crate) fn new(room: &Room) -> Self {
         Self {
             room: Arc::clone(room),
-            left: 0,
+            remaining_bytes: 0,
         }
     }
 
     pub(crate) fn take(&mut self, bytes: usize) -> io::Result<()> {
         let bytes = bytes as u64;
-        if self.left < bytes {
-            self.left = bytes.max(STEP_BYTES);
-            (self.room)(self.left)?;
+        if self.remaining_bytes < bytes {
+            self.remaining_bytes = bytes.max(STEP_BYTES);
+            (self.room)(self.remaining_bytes)?;
         }
-        self.left -= bytes;
+        self.remaining_bytes -= bytes;
         Ok(())
     }
 }
@@ -66,21 +66,21 @@ impl Factory for Filters {
             live: slot
                 .map(|slot| Arc::clone(&locked(&slot).live))
                 .unwrap_or_default(),
-            allowance: WriteBudget::new(&self.room),
+            budget: WriteBudget::new(&self.room),
         })
     }
 }
 
 impl CompactionFilter for Filter {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        // The tree was dropped, so nothing will read the result of this merge.
         if locked(&self.newest).strong_count() == 0 {
             return Err(io::Error::from(io::ErrorKind::Interrupted).into());
         }
         if !self.live.has(item.key()) {
             return Ok(Verdict::Destroy);
         }
-        self.allowance
-            .take(item.key().len() + item.value()?.len())?;
+        self.budget.take(item.key().len() + item.value()?.len())?;
         Ok(Verdict::Keep)
     }
 }

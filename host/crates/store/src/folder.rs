@@ -57,8 +57,9 @@ pub(crate) struct Folder {
     may_merge_all: AtomicBool,
     /// The number of consecutive flushes that found too much garbage.
     wasteful_flushes: AtomicU64,
-    /// The files that came with a manifest, or were read back after they were written.
-    trusted: Mutex<Checksums>,
+    /// The checksums of the files that need no further verification: those opened from a snapshot, and those that were
+    /// read back after they were written.
+    verified_files: Mutex<Checksums>,
     compaction: Mutex<Compaction>,
     damage: OnceLock<String>,
     path: TempDir,
@@ -77,7 +78,7 @@ impl Folder {
         let saved = saved.map(|(manifest, files)| {
             populate_directory(path.path(), manifest, files, &shared.options.room)
         });
-        let (live, trusted) = saved.transpose()?.unwrap_or_default();
+        let (live, verified_files) = saved.transpose()?.unwrap_or_default();
         let (counter, newest) = (SequenceNumberCounter::default(), NewestTree::default());
         let filters = Filters {
             newest: Arc::clone(&newest),
@@ -103,7 +104,7 @@ impl Folder {
             writing: Mutex::default(),
             may_merge_all: AtomicBool::new(true),
             wasteful_flushes: AtomicU64::new(0),
-            trusted: Mutex::new(trusted),
+            verified_files: Mutex::new(verified_files),
             compaction: Mutex::default(),
             damage: OnceLock::new(),
             path,
@@ -157,20 +158,21 @@ impl Folder {
         if changes.peek().is_none() {
             return Ok(());
         }
-        let (mut file, mut allowance) = (
+        let (mut file, mut budget) = (
             self.lsm.ingestion()?,
             WriteBudget::new(&self.shared.options.room),
         );
-        for (place, bytes) in changes {
-            allowance.take(place.len() + bytes.map_or(0, <[u8]>::len))?;
+        for (key, bytes) in changes {
+            budget.take(key.len() + bytes.map_or(0, <[u8]>::len))?;
             match bytes {
-                Some(bytes) => file.write(place, bytes)?,
-                None => file.write_tombstone(place)?,
+                Some(bytes) => file.write(key, bytes)?,
+                None => file.write_tombstone(key)?,
             }
         }
         file.finish()
     }
 
+    /// Creates a tree from the current files, and makes it the directory's newest tree.
     fn begin_tree(
         self: &Arc<Self>,
         versions: &mut Vec<Weak<Version>>,
@@ -182,6 +184,7 @@ impl Folder {
         Ok(DiskTree { slot, folder })
     }
 
+    /// Captures the current set of files, and forgets the checksums of files that no version uses any more.
     fn version(
         &self,
         versions: &mut Vec<Weak<Version>>,
@@ -193,7 +196,7 @@ impl Folder {
         let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
         let tables = used.iter().flat_map(|version| version.tables());
         let ids: BTreeSet<_> = tables.map(Table::id).collect();
-        locked(&self.trusted).retain(|id, _| ids.contains(id));
+        locked(&self.verified_files).retain(|id, _| ids.contains(id));
         Ok(version)
     }
 
@@ -206,11 +209,11 @@ impl Folder {
         tables: impl Iterator<Item = &'a Table>,
     ) -> Result<(), StoreError> {
         for table in tables {
-            if locked(&self.trusted).contains_key(&table.id()) {
+            if locked(&self.verified_files).contains_key(&table.id()) {
                 continue;
             }
             let checksum = verified_checksum(table).map_err(|error| self.record_failure(error))?;
-            locked(&self.trusted).insert(table.id(), checksum);
+            locked(&self.verified_files).insert(table.id(), checksum);
         }
         Ok(())
     }
@@ -218,7 +221,7 @@ impl Folder {
     /// Describes a file that has been read back.
     pub(crate) fn file(&self, table: &Table) -> Result<TreeFile, StoreError> {
         let mut file = file_of(table)?;
-        if let Some(checksum) = locked(&self.trusted).get(&table.id()) {
+        if let Some(checksum) = locked(&self.verified_files).get(&table.id()) {
             file.checksum = *checksum;
         }
         Ok(file)
@@ -238,11 +241,12 @@ impl Folder {
         *locked(&self.compaction)
     }
 
-    /// Makes an fsm wait for its own merges if it adds dead bytes faster than the shared thread drops them.
+    /// Merges synchronously if an fsm creates garbage faster than the shared background thread removes it.
     ///
-    /// The fsm may first write a quarter of its rows, so that one large deletion delays nothing.
+    /// The fsm may first flush a quarter of the size of its live rows, so that a single large deletion does not stall
+    /// it.
     fn merge_if_behind(&self, live: &Live) -> Result<(), StoreError> {
-        if !self.is_wasteful(live) {
+        if !self.has_excess_garbage(live) {
             self.wasteful_flushes.store(0, Ordering::Relaxed);
             return Ok(());
         }
@@ -250,12 +254,14 @@ impl Folder {
         let allowed = MIN_WASTEFUL_FLUSHES + live.bytes / 4 / flush_bytes;
         if self.wasteful_flushes.fetch_add(1, Ordering::Relaxed) >= allowed {
             self.wasteful_flushes.store(0, Ordering::Relaxed);
-            self.merge_while(|| self.is_wasteful(live))?;
+            self.merge_while(|| self.has_excess_garbage(live))?;
         }
         Ok(())
     }
 
-    fn is_wasteful(&self, live: &Live) -> bool {
+    /// Returns whether the files exceed 1.75 times the size of the live rows, or tombstones outnumber the live rows.
+    /// Both limits have a margin of one file, so that small tables are not merged constantly.
+    fn has_excess_garbage(&self, live: &Live) -> bool {
         let file_bytes = FILE_FLUSHES * self.shared.options.flush_bytes;
         let max_bytes = (live.bytes / 4).saturating_mul(7);
         self.lsm.disk_space() > max_bytes.saturating_add(file_bytes)
@@ -323,7 +329,7 @@ impl Folder {
     /// because older trees read their own files.
     fn compact(&self, live: &Live) -> lsm_tree::Result<()> {
         let file_bytes = self.merged_file_bytes(live);
-        if self.is_wasteful(live)
+        if self.has_excess_garbage(live)
             && self.may_merge_all.swap(false, Ordering::Relaxed)
             && (self.shared.options.room)(live.bytes).is_ok()
         {
@@ -336,7 +342,8 @@ impl Folder {
     /// Merges all files. If the disk has no space for that, deletes the files that contain only deleted rows.
     fn compact_fully(&self, live: &Live) -> lsm_tree::Result<Compaction> {
         let tables: Vec<Table> = self.lsm.current_version().iter_tables().cloned().collect();
-        // The flush that preceded the request may have caused a full merge already.
+        // If the files contain only live rows, there is nothing to drop. The preceding flush may have caused a full
+        // merge.
         if tables
             .iter()
             .map(|table| table.metadata.item_count)
@@ -400,7 +407,7 @@ impl Folder {
             let id = file.file_name().to_str().and_then(|name| name.parse().ok());
             if id.is_some_and(|id| !used.contains(&id)) {
                 // If the removal fails, the file is deleted with the directory.
-                let _kept = fs::remove_file(file.path());
+                let _ignored = fs::remove_file(file.path());
             }
         }
     }

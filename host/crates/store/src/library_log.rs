@@ -12,7 +12,8 @@ pub fn forward_library_warnings() {
 }
 
 impl Log for Forwarder {
-    /// The library also returns each error that it logs, and some of those errors are routine, like a cancelled merge.
+    /// Accepts only warnings. The library also returns each error that it logs, and some of those errors are routine,
+    /// like a cancelled merge.
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.level() == Level::Warn && metadata.target().starts_with("lsm_tree")
     }

@@ -25,9 +25,9 @@ impl DiskTree {
 }
 
 impl Tree for DiskTree {
-    fn get(&self, place: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.version()
-            .get(place)
+            .get(key)
             .map_err(|error| self.folder.failed(error))
     }
 
@@ -51,8 +51,12 @@ impl Tree for DiskTree {
             return Ok(Arc::new(tree));
         }
         // Another copy of this tree has advanced the folder, so fork into a new folder.
-        let own = self.files()?;
-        Folder::open(&self.folder.shared, Some((&own.manifest, &own.files)))?.with(changes, live)
+        let current_files = self.files()?;
+        Folder::open(
+            &self.folder.shared,
+            Some((&current_files.manifest, &current_files.files)),
+        )?
+        .with(changes, live)
     }
 
     fn files(&self) -> Result<TreeFiles, StoreError> {

@@ -1,4 +1,4 @@
-//! Verifies a file that the library has just written.
+//! Verifies a file that `lsm-tree` has just written.
 //!
 //! After a short write, the library hashes the rest of the buffer twice, so an intact file gets a wrong checksum.
 //! The checksums of the blocks are not affected, and distinguish such a file from a corrupt file.

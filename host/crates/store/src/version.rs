@@ -75,13 +75,13 @@ impl Version {
         self.runs.iter().flat_map(|run| run.iter())
     }
 
-    pub(crate) fn get(&self, place: &[u8]) -> lsm_tree::Result<Option<Bytes>> {
-        let hash = Builder::get_hash(place);
+    pub(crate) fn get(&self, row_key: &[u8]) -> lsm_tree::Result<Option<Bytes>> {
+        let hash = Builder::get_hash(row_key);
         for run in &self.runs {
             let table =
-                run.get(run.partition_point(|table| &**table.metadata.key_range.max() < place));
-            if let Some(table) = table.filter(|table| &**table.metadata.key_range.min() <= place)
-                && let Some(found) = table.get(place, SeqNo::MAX, hash)?
+                run.get(run.partition_point(|table| &**table.metadata.key_range.max() < row_key));
+            if let Some(table) = table.filter(|table| &**table.metadata.key_range.min() <= row_key)
+                && let Some(found) = table.get(row_key, SeqNo::MAX, hash)?
             {
                 return Ok(bytes_of(&found));
             }
@@ -97,9 +97,9 @@ impl Version {
         let bounds = (Included(Slice::from(start)), Excluded(Slice::from(end)));
         let runs = self.runs.iter().map(|run| {
             let first = run.partition_point(|table| &**table.metadata.key_range.max() < start);
-            let behind = run.partition_point(|table| &**table.metadata.key_range.min() < end);
+            let past_last = run.partition_point(|table| &**table.metadata.key_range.min() < end);
             let (run, bounds) = (Arc::clone(run), bounds.clone());
-            (first..behind).flat_map(move |at| run[at].range(bounds.clone()))
+            (first..past_last).flat_map(move |at| run[at].range(bounds.clone()))
         });
         let newest = MvccStream::new(Merger::new(runs.collect()));
         newest.map(|found| {
@@ -131,8 +131,8 @@ impl Version {
         }
         let end = [&keys.max()[..], &[0]].concat();
         for entry in self.range(keys.min(), &end) {
-            let (place, value) = entry?;
-            if value.is_some() && self.live.has(&place) {
+            let (row_key, value) = entry?;
+            if value.is_some() && self.live.has(&row_key) {
                 return Ok(false);
             }
         }
@@ -200,17 +200,18 @@ pub(crate) fn check_trailer(file: &TreeFile) -> Result<(), StoreError> {
     }
     let mut end = vec![0; (file.bytes - start) as usize];
     opened.read_exact_at(&mut end, start)?;
-    let sound = || {
+    // A file ends with the checksum, offset and length of its table of contents.
+    let verify_checksum = || {
         let (rest, len) = end.split_last_chunk()?;
         let (rest, at) = rest.split_last_chunk()?;
         let (rest, checksum) = rest.split_last_chunk()?;
         let at = u64::from_le_bytes(*at).checked_sub(start)?;
-        let list = rest
+        let table_of_contents = rest
             .get(at as usize..)?
             .get(..u64::from_le_bytes(*len) as usize)?;
-        (xxh3_128(list).to_le_bytes() == *checksum).then_some(())
+        (xxh3_128(table_of_contents).to_le_bytes() == *checksum).then_some(())
     };
-    sound().ok_or_else(|| damaged("the checksum of its trailer does not match"))
+    verify_checksum().ok_or_else(|| damaged("the checksum of its trailer does not match"))
 }
 
 /// Copies a value, because a slice would keep its whole block in memory.

@@ -45,19 +45,19 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
         packages.take("main");
     }
     let package = packages.take(&preferred);
-    let more = if model.is_native {
+    let native_names = if model.is_native {
         native::RESERVED
     } else {
         ""
     };
     let exact = if model.is_exact { "JSONMap" } else { "" };
-    let mut file = Scope::new(&format!("{TYPES} {more} {exact}"));
+    let mut file = Scope::new(&format!("{TYPES} {native_names} {exact}"));
     let class = file.take(&type_name(model.short_name()));
     let names = file.take_all(model.records.iter().map(|record| type_name(&record.name)));
     let records = model.records.iter().zip(names);
     let mut writer = Writer {
         records: records
-            .map(|(record, name)| has_tags(record).then_some(name))
+            .map(|(record, name)| has_valid_tag_names(record).then_some(name))
             .collect(),
         model,
         class,
@@ -145,7 +145,7 @@ fn type_name(text: &str) -> String {
     }
 }
 
-fn has_tags(record: &Record) -> bool {
+fn has_valid_tag_names(record: &Record) -> bool {
     let is_plain =
         |character: char| character.is_ascii_alphanumeric() || "_-.$@:/".contains(character);
     let fits =
@@ -207,9 +207,9 @@ impl Writer<'_> {
         }
     }
 
-    /// Generates a record's struct. If its field order differs from the machine's, a blank field prevents unkeyed
-    /// literals. That applies only to exact types, because existing programs may have such literals, which `go vet`
-    /// reports.
+    /// Generates a record's struct. If its field order differs from the machine's, an unkeyed literal could mix up the
+    /// fields, so a blank field forbids such literals. This is done only with exact types, because existing programs
+    /// may contain them.
     fn record(&self, name: &str, record: &Record) -> String {
         let mut structure = self.structure(name, &record.fields);
         if self.model.is_exact && record.first_moved.is_some() {

@@ -97,8 +97,9 @@ pub(crate) struct Model {
     /// The records in dependency order: each follows the records that it uses.
     pub(crate) records: Vec<Record>,
     pub(crate) enums: Vec<Enum>,
-    places: BTreeMap<(Option<String>, Vec<Field>), usize>,
-    enum_places: BTreeMap<(Option<String>, Shape), usize>,
+    /// The index of each record by title and fields, for deduplication. `enum_indexes` does the same for enums.
+    record_indexes: BTreeMap<(Option<String>, Vec<Field>), usize>,
+    enum_indexes: BTreeMap<(Option<String>, Shape), usize>,
 }
 
 impl Shape {
@@ -325,58 +326,69 @@ impl Model {
     }
 
     /// Converts a schema type to a shape. `place` describes where it is used, to name a record or enum without a title.
-    fn shape(&mut self, of: &Type, place: &str, depth: usize) -> Shape {
-        let is_set = self.is_exact && of.is_set == Some(true);
-        let has_format = self.is_native && of.any_of.is_empty() && !is_set;
-        if let Some(format) = Format::of(of).filter(|_| has_format) {
+    fn shape(&mut self, schema_type: &Type, place: &str, depth: usize) -> Shape {
+        let is_set = self.is_exact && schema_type.is_set == Some(true);
+        let has_format = self.is_native && schema_type.any_of.is_empty() && !is_set;
+        if let Some(format) = Format::of(schema_type).filter(|_| has_format) {
             return Shape::Native(format);
         }
         let mut inner = |part: &Type| self.shape(part, place, depth + 1);
-        match of.primitive {
+        match schema_type.primitive {
             _ if depth > MAX_DEPTH => Shape::Any,
-            _ if !of.values.is_empty() => self.choice(of, place),
-            _ if !of.any_of.is_empty() => Shape::union(of.any_of.iter().map(inner)),
+            _ if !schema_type.values.is_empty() => self.choice(schema_type, place),
+            _ if !schema_type.any_of.is_empty() => {
+                Shape::union(schema_type.any_of.iter().map(inner))
+            }
             None => Shape::Any,
             Some(Primitive::Null) => Shape::Null,
             Some(Primitive::Boolean) => Shape::Boolean,
             Some(Primitive::Integer) => Shape::Integer {
-                unsigned: of.minimum.as_ref().is_some_and(Number::is_u64)
-                    && !of.maximum.as_ref().is_some_and(Number::is_i64),
-                fits_float: self.is_exact && fits_float(of),
+                unsigned: schema_type.minimum.as_ref().is_some_and(Number::is_u64)
+                    && !schema_type.maximum.as_ref().is_some_and(Number::is_i64),
+                fits_float: self.is_exact && fits_float(schema_type),
             },
             Some(Primitive::Number) => Shape::Number,
             Some(Primitive::String) => Shape::Text,
-            Some(Primitive::Array) if of.prefix_items.is_empty() => {
-                let item = of.items.as_deref().map_or(Shape::Any, inner).into();
+            Some(Primitive::Array) if schema_type.prefix_items.is_empty() => {
+                let item = schema_type
+                    .items
+                    .as_deref()
+                    .map_or(Shape::Any, inner)
+                    .into();
                 match is_set {
                     true => Shape::Set(item),
                     false => Shape::List(item),
                 }
             }
-            Some(Primitive::Array) => Shape::Tuple(of.prefix_items.iter().map(inner).collect()),
-            Some(Primitive::Object) => match of.additional_properties.as_deref() {
-                Some(values) if of.properties.is_empty() => {
+            Some(Primitive::Array) => {
+                Shape::Tuple(schema_type.prefix_items.iter().map(inner).collect())
+            }
+            Some(Primitive::Object) => match schema_type.additional_properties.as_deref() {
+                Some(values) if schema_type.properties.is_empty() => {
                     let values = inner(values).into();
-                    match self.key(of, place, depth) {
+                    match self.key(schema_type, place, depth) {
                         Some(key) => Shape::Keyed(key.into(), values),
                         None => Shape::Map(values),
                     }
                 }
-                None if !of.properties.is_empty() => self.record(of, place, depth),
+                None if !schema_type.properties.is_empty() => {
+                    self.record(schema_type, place, depth)
+                }
                 _ => Shape::Map(Shape::Any.into()),
             },
         }
     }
 
-    fn choice(&mut self, of: &Type, place: &str) -> Shape {
-        let plain = Shape::choice(&of.values);
-        let name = pascal(of.title.as_deref().unwrap_or(place));
-        let Some(own) = Enum::of(of, name, &plain).filter(|_| self.is_native) else {
+    fn choice(&mut self, schema_type: &Type, place: &str) -> Shape {
+        let plain = Shape::choice(&schema_type.values);
+        let name = pascal(schema_type.title.as_deref().unwrap_or(place));
+        let Some(definition) = Enum::of(schema_type, name, &plain).filter(|_| self.is_native)
+        else {
             return plain;
         };
-        let place = self.enum_places.entry((of.title.clone(), plain));
+        let place = self.enum_indexes.entry((schema_type.title.clone(), plain));
         Shape::Enum(*place.or_insert_with(|| {
-            self.enums.push(own);
+            self.enums.push(definition);
             self.enums.len() - 1
         }))
     }
@@ -399,23 +411,25 @@ impl Model {
         }
     }
 
-    fn record(&mut self, of: &Type, place: &str, depth: usize) -> Shape {
-        let name = pascal(of.title.as_deref().unwrap_or(place));
-        let required: BTreeSet<_> = of.required.iter().collect();
+    fn record(&mut self, schema_type: &Type, place: &str, depth: usize) -> Shape {
+        let name = pascal(schema_type.title.as_deref().unwrap_or(place));
+        let required: BTreeSet<_> = schema_type.required.iter().collect();
         let field = |(field, shape): (&String, &Type)| Field {
             name: field.clone(),
             shape: self.shape(shape, &pascal(&format!("{name} {field}")), depth + 1),
             optional: !required.contains(field),
         };
-        let mut fields: Vec<_> = of.properties.iter().map(field).collect();
+        let mut fields: Vec<_> = schema_type.properties.iter().map(field).collect();
         fields.sort_by_key(|field| field.optional);
         let formats = fields
             .iter()
             .flat_map(|field| self.formats(&field.shape))
             .collect();
-        let mut pairs = fields.iter().zip(of.declared_order());
+        let mut pairs = fields.iter().zip(schema_type.declared_order());
         let first_moved = pairs.position(|(field, declared)| field.name != declared);
-        let place = self.places.entry((of.title.clone(), fields.clone()));
+        let place = self
+            .record_indexes
+            .entry((schema_type.title.clone(), fields.clone()));
         let at = *place.or_insert_with(|| {
             self.records.push(Record {
                 name,

@@ -54,8 +54,8 @@ impl<'a> Scope<'a> {
         let tried: Vec<_> = preferred_names
             .map(|name| (self.try_take(&name), name))
             .collect();
-        let name = |(got, preferred): (bool, String)| {
-            if got {
+        let name = |(is_available, preferred): (bool, String)| {
+            if is_available {
                 preferred
             } else {
                 self.take(&preferred)
@@ -78,7 +78,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| !word.is_empty())
 }
 
-fn finished(mut name: String, first: char) -> String {
+fn to_identifier(mut name: String, first: char) -> String {
     if !name.starts_with(|character: char| character.is_ascii_alphabetic()) {
         name.insert(0, first);
     }
@@ -92,13 +92,13 @@ pub(crate) fn snake(text: &str) -> String {
     if text.ends_with('_') {
         name.push('_');
     }
-    finished(name, 'x')
+    to_identifier(name, 'x')
 }
 
 /// Converts text to Pascal case, as in `DeadLetters`.
 pub(crate) fn pascal(text: &str) -> String {
     let capital = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
-    finished(words(text).map(capital).collect(), 'X')
+    to_identifier(words(text).map(capital).collect(), 'X')
 }
 
 /// Converts text to camel case, as in `deadLetters`.
@@ -118,16 +118,16 @@ pub(crate) fn member(text: &str) -> String {
 
 /// Converts text to upper snake case. For example, `InTransit` becomes `IN_TRANSIT`.
 pub(crate) fn constant(text: &str) -> String {
-    let mut parted = String::new();
+    let mut separated = String::new();
     for letter in text.chars() {
         if letter.is_ascii_uppercase()
-            && parted.ends_with(|previous: char| previous.is_ascii_lowercase())
+            && separated.ends_with(|previous: char| previous.is_ascii_lowercase())
         {
-            parted.push('_');
+            separated.push('_');
         }
-        parted.push(letter);
+        separated.push(letter);
     }
-    snake(&parted).to_ascii_uppercase()
+    snake(&separated).to_ascii_uppercase()
 }
 
 #[cfg(test)]

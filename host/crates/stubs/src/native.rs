@@ -43,14 +43,14 @@ pub(crate) struct Enum {
 }
 
 impl Format {
-    pub(crate) fn of(described: &Type) -> Option<Self> {
+    pub(crate) fn of(schema_type: &Type) -> Option<Self> {
         let is_record = |title, fields: [&str; 2]| {
-            described.title.as_deref() == Some(title) && described.properties.keys().eq(fields)
+            schema_type.title.as_deref() == Some(title) && schema_type.properties.keys().eq(fields)
         };
-        let digits = described.fraction_digits.unwrap_or(ALL_DIGITS);
-        Some(match described.format.as_deref() {
-            _ if !described.values.is_empty() => return None,
-            _ if is_record("Duration", ["nanos", "secs"]) && has_nanos(described) => {
+        let digits = schema_type.fraction_digits.unwrap_or(ALL_DIGITS);
+        Some(match schema_type.format.as_deref() {
+            _ if !schema_type.values.is_empty() => return None,
+            _ if is_record("Duration", ["nanos", "secs"]) && has_nanos(schema_type) => {
                 Self::SecondsAndNanos
             }
             _ if is_record("SystemTime", ["nanos_since_epoch", "secs_since_epoch"]) => {
@@ -90,7 +90,7 @@ impl Format {
                 Shape::Integer { .. } | Shape::Integers(_) | Shape::Number
             )
         };
-        let is_spelled =
+        let may_be_string =
             |shape: &Shape| matches!(shape, Shape::Strings(_) | Shape::Enum(_) | Shape::Native(_));
         let integer = Shape::Integer {
             unsigned: false,
@@ -109,11 +109,12 @@ impl Format {
                 Shape::Text,
             ),
             Self::Base64 => (
-                others.any(|other| *other == Shape::Text || is_spelled(other)),
+                others.any(|other| *other == Shape::Text || may_be_string(other)),
                 Shape::Text,
             ),
             Self::Seconds => (
-                others.any(|other| *other == Shape::Text || is_spelled(other) || is_number(other)),
+                others
+                    .any(|other| *other == Shape::Text || may_be_string(other) || is_number(other)),
                 Shape::Text,
             ),
             Self::Nanoseconds | Self::BigInt => (others.next().is_some(), integer),
@@ -127,22 +128,22 @@ impl Format {
 }
 
 /// Returns whether `nanos` is a `u32`, which distinguishes Rust's `Duration` from most user-defined types of that name.
-fn has_nanos(described: &Type) -> bool {
-    described.properties.get("nanos").is_some_and(|nanos| {
+fn has_nanos(schema_type: &Type) -> bool {
+    schema_type.properties.get("nanos").is_some_and(|nanos| {
         nanos.primitive == Some(Primitive::Integer) && nanos.maximum == Some(u32::MAX.into())
     })
 }
 
 impl Enum {
     /// Builds an enum. Returns `None` for mixed value types, or for a single untitled literal such as a record's tag.
-    pub(crate) fn of(described: &Type, name: String, plain: &Shape) -> Option<Self> {
-        let has_title = described.title.is_some();
+    pub(crate) fn of(schema_type: &Type, name: String, plain: &Shape) -> Option<Self> {
+        let has_title = schema_type.title.is_some();
         let is_uniform = matches!(plain, Shape::Strings(_) | Shape::Integers(_));
-        if !is_uniform || !has_title && described.values.len() < 2 {
+        if !is_uniform || !has_title && schema_type.values.len() < 2 {
             return None;
         }
         let member = |(at, value): (usize, &Value)| {
-            let given = described
+            let given = schema_type
                 .value_names
                 .as_ref()
                 .and_then(|names| names.get(at));
@@ -153,7 +154,7 @@ impl Enum {
             };
             (given.cloned().unwrap_or_else(own), value.clone())
         };
-        let mut members: Vec<_> = described.values.iter().enumerate().map(member).collect();
+        let mut members: Vec<_> = schema_type.values.iter().enumerate().map(member).collect();
         let mut seen = BTreeSet::new();
         members.retain(|(_, value)| seen.insert(value.to_string()));
         Some(Self {

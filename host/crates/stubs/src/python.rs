@@ -25,8 +25,8 @@ const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclass
 
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
-/// Returns the call option that is renamed if a parameter has the same name. Existing programs already pass that
-/// parameter.
+/// Returns the name of the call option that gives way if a parameter has the same name. The parameter keeps its name,
+/// because existing programs already pass it.
 fn renamable_option(method: &Method) -> &'static str {
     if method.is_query {
         "wait"
@@ -67,13 +67,13 @@ const CALL_STYLES: [CallStyle; 2] = [
 ];
 
 pub(crate) fn write(model: &Model) -> String {
-    let more = if model.is_native {
+    let native_names = if model.is_native {
         native::RESERVED
     } else {
         ""
     };
     let exact = if model.is_exact { "TypeError" } else { "" };
-    let mut file = Scope::new(&format!("{RESERVED} {more} {exact}"));
+    let mut file = Scope::new(&format!("{RESERVED} {native_names} {exact}"));
     let class = pascal(model.short_name());
     let classes = CALL_STYLES.map(|style| file.take(&format!("{}{class}", style.prefix)));
     let fields = model.records.iter().flat_map(|record| &record.fields);
@@ -326,16 +326,16 @@ impl Writer<'_> {
             true => ("Events", "_typed"),
             false => ("Watch[Any]", "None, _same"),
         };
-        let own = style
+        let class_text = style
             .class
             .replace("$events", events)
             .replace("$make", make);
-        let own = own.replace("$watch", events.trim_end_matches("[Any]"));
-        let own = own.replace("$str", &self.builtin("str"));
-        let own = own.replace("$int", &self.builtin("int"));
-        let own = own.replace("$float", &self.builtin("float"));
-        let own = own.replace("$class", class);
-        let mut parts = vec![own.replace("$fsm", &quoted(&self.model.fsm))];
+        let class_text = class_text.replace("$watch", events.trim_end_matches("[Any]"));
+        let class_text = class_text.replace("$str", &self.builtin("str"));
+        let class_text = class_text.replace("$int", &self.builtin("int"));
+        let class_text = class_text.replace("$float", &self.builtin("float"));
+        let class_text = class_text.replace("$class", class);
+        let mut parts = vec![class_text.replace("$fsm", &quoted(&self.model.fsm))];
         for (method, name) in methods.iter().zip(&names) {
             parts.push(self.method(method, name, false, style, file));
             if method.is_query {

@@ -46,8 +46,8 @@ impl Address {
         if let Ok(ip) = text.parse() {
             return Ok(SocketAddr::new(ip, port).into());
         }
-        let completed = |error| format!("{text}:{port}").parse().map_err(|_| error);
-        text.parse().or_else(completed)
+        let with_default_port = |error| format!("{text}:{port}").parse().map_err(|_| error);
+        text.parse().or_else(with_default_port)
     }
 
     /// Returns the host name, or the IP address without brackets, as used in certificates.
@@ -71,7 +71,7 @@ impl Address {
         let mut other = self.clone();
         match &mut other.0 {
             Kind::Ip(address) => address.set_port(port),
-            Kind::Name(_, own) => *own = port,
+            Kind::Name(_, old_port) => *old_port = port,
         }
         other
     }
@@ -135,9 +135,9 @@ impl Address {
 fn is_host_name(name: &str) -> bool {
     let mut labels = name.strip_suffix('.').unwrap_or(name).split('.');
     let is_label = |label: &str| {
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         (1..=MAX_LABEL_BYTES).contains(&label.len())
-            && label.bytes().all(plain)
+            && label.bytes().all(is_allowed)
             && label.trim_matches('-') == label
     };
     // A numeric last label indicates a mistyped IP address.

@@ -23,7 +23,8 @@ impl Calendar {
         }
     }
 
-    /// Sets a predicate that reports when the time is disputed, so that clients' clocks may show any date.
+    /// Sets a predicate that reports when clocks disagree so much that the correct time is unknown. Server certificates
+    /// are then issued with the widest validity period, because a client's clock may show any date.
     #[must_use]
     pub fn disputed_while(self, is_disputed: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let is_disputed = Arc::new(is_disputed);

@@ -37,7 +37,7 @@ pub fn carry(work: impl FnOnce()) {
     work();
     let next = || with_load(|load| load.woken.pop_front()).flatten();
     for task in std::iter::from_fn(next).take(MAX_CARRIED_POLLS) {
-        task.poll_here();
+        task.poll_inline();
         // A task that woke itself has more work, so leave it to the runtime.
         if with_load(|load| load.woken.iter().any(|woken| Arc::ptr_eq(woken, &task))) == Some(true)
         {
@@ -100,7 +100,7 @@ struct Owner {
     waker: Waker,
     /// Whether the runtime found the task locked by a carrier. The runtime serves all peers, so it never waits for that
     /// lock.
-    was_turned_away: bool,
+    missed_poll: bool,
 }
 
 impl Task {
@@ -114,14 +114,15 @@ impl Task {
         waker.wake();
     }
 
-    fn poll_here(self: &Arc<Self>) {
+    fn poll_inline(self: &Arc<Self>) {
         let is_pending = self.work.try_lock().is_ok_and(|mut work| {
             let _timers = self.runtime.enter();
             self.poll(&mut work).is_pending()
         });
-        // Once the cooperative budget is spent, Tokio would defer the wakeup behind the other tasks of the carrier's
-        // runtime.
-        if !is_pending || !has_budget_remaining() || self.owner().was_turned_away {
+        // Hand the task to the runtime if it has finished, was locked, or missed a poll by the runtime. Also do so once
+        // the cooperative budget is spent, because Tokio would then defer the wakeup behind the other tasks of the
+        // carrier's runtime.
+        if !is_pending || !has_budget_remaining() || self.owner().missed_poll {
             self.defer_to_runtime();
         }
     }
@@ -153,7 +154,7 @@ impl Carriable {
             work: Mutex::new(Some(work)),
             owner: Mutex::new(Owner {
                 waker: Waker::noop().clone(),
-                was_turned_away: false,
+                missed_poll: false,
             }),
             runtime: Handle::current(),
         }))
@@ -167,7 +168,7 @@ impl Future for Carriable {
         let mut owner = self.0.owner();
         owner.waker.clone_from(context.waker());
         let work = self.0.work.try_lock();
-        owner.was_turned_away = work.is_err();
+        owner.missed_poll = work.is_err();
         drop(owner);
         match work {
             Ok(mut work) => self.0.poll(&mut work),
@@ -281,7 +282,7 @@ mod tests {
                 .is_pending()
         );
         drop(carried);
-        carry(|| task.poll_here());
+        carry(|| task.poll_inline());
         assert!(other.0.work.lock().unwrap().is_none(), "the waker was used");
     }
 

@@ -92,8 +92,8 @@ impl TransportOptions {
     /// time speeds up failover in idle groups, but may mistake a stalled machine for a dead one.
     pub fn detecting(time: Duration) -> Self {
         let time = time.max(MIN_DETECTION);
-        // The first packet sent, at the latest a keep-alive, restarts the idle timer once. The two durations therefore
-        // add up.
+        // QUIC restarts the idle timer once, at the first packet sent after the peer's last packet. That can be up to
+        // one keep-alive interval later, so the two durations must add up to `time`.
         Self {
             idle_timeout: time * 4 / 5,
             keep_alive_interval: time / 5,
@@ -131,8 +131,10 @@ pub enum TransportError {
     #[error("the certificate was issued to {found}, but this node is {expected}")]
     OtherName { found: Name, expected: Name },
     /// The trusted authority is another cluster's.
-    #[error("the trusted certificate authority belongs to cluster {found}, but this node belongs to cluster \
-         {expected}")]
+    #[error(
+        "the trusted certificate authority belongs to cluster {found}, but this node belongs to cluster \
+         {expected}"
+    )]
     OtherAuthority {
         found: ClusterName,
         expected: ClusterName,
@@ -141,7 +143,9 @@ pub enum TransportError {
     #[error("{given} engine epochs are above the limit of {MAX_EPOCHS}")]
     Epochs { given: usize },
     /// The hello exceeds the size that peers accept.
-    #[error("the release name and feature list exceed the handshake limit of {MAX_HELLO_BYTES} bytes")]
+    #[error(
+        "the release name and feature list exceed the handshake limit of {MAX_HELLO_BYTES} bytes"
+    )]
     LongHello,
     /// The TLS library refuses the certificate or key.
     #[error("tls: {reason}")]

@@ -42,7 +42,7 @@ pub(crate) async fn dial(
     };
     let attempts = addresses
         .into_iter()
-        .map(|address| dialer.clone().reach(address));
+        .map(|address| dialer.clone().connect_to(address));
     // Send the hello only on the winning connection, because the peer would treat a second one as its replacement.
     let (connection, address) = race(attempts.collect()).await?;
     let greeted = tokio::time::timeout(dialer.limit, greet(shared, node, &connection)).await;
@@ -61,14 +61,14 @@ struct Dialer {
 }
 
 impl Dialer {
-    async fn reach(self, address: Address) -> Result<(Connection, Address), PeerFailure> {
-        let own = self.endpoint.local_addr().map_err(PeerFailure::network)?;
+    async fn connect_to(self, address: Address) -> Result<(Connection, Address), PeerFailure> {
+        let local = self.endpoint.local_addr().map_err(PeerFailure::network)?;
         let mut found = address.resolve().await.map_err(PeerFailure::network)?;
-        let is_dual = own.is_ipv6() && own.ip().is_unspecified();
-        found.retain(|other| is_dual || other.is_ipv4() == own.is_ipv4());
+        let is_dual_stack = local.is_ipv6() && local.ip().is_unspecified();
+        found.retain(|other| is_dual_stack || other.is_ipv4() == local.is_ipv4());
         if found.is_empty() {
             return Err(PeerFailure::network(format!(
-                "{address} uses another address family than this node's listen address {own}; listen on [::] to \
+                "{address} uses another address family than this node's listen address {local}; listen on [::] to \
                  use both IPv4 and IPv6"
             )));
         }
@@ -93,12 +93,12 @@ async fn race<T: Send + 'static>(
     attempts: Vec<impl Future<Output = Result<T, PeerFailure>> + Send + 'static>,
 ) -> Result<T, PeerFailure> {
     let mut running = JoinSet::new();
-    for (place, attempt) in (0..).zip(attempts) {
+    for (position, attempt) in (0..).zip(attempts) {
         running.spawn(async move {
-            if place > 0 {
-                tokio::time::sleep(DIAL_STAGGER * place).await;
+            if position > 0 {
+                tokio::time::sleep(DIAL_STAGGER * position).await;
             }
-            (place, attempt.await)
+            (position, attempt.await)
         });
     }
     let mut failure = PeerFailure::network("no address is known");

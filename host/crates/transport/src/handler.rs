@@ -1,7 +1,6 @@
 //! The callbacks from a transport to its node.
 //!
-//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. A *lane* is one ordered QUIC
-//! stream of Raft messages to a peer.
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -57,8 +56,8 @@ pub trait Handler: Send + Sync {
     /// Handles a join from a node that has no certificate, and so is authenticated only by `request`.
     ///
     /// `exporter` is a secret shared by the two ends of this connection, so a proof bound to it cannot be replayed on
-    /// another. `outdated` means that the peer appears to run release 461fb13. The reply is limited to
-    /// [`MAX_JOIN_BYTES`](crate::MAX_JOIN_BYTES), and an empty reply means that this node accepts no joins.
+    /// another. `outdated` means that the peer appears to run the first release (commit 461fb13). The reply is limited
+    /// to [`MAX_JOIN_BYTES`](crate::MAX_JOIN_BYTES), and an empty reply means that this node accepts no joins.
     fn join(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> BoxFuture<Bytes> {
         let _ = (request, exporter, outdated);
         Box::pin(std::future::ready(Bytes::new()))

@@ -131,7 +131,8 @@ impl Hello {
         })
     }
 
-    /// Answers a dialer with which no version is shared, so that both ends can name both ranges.
+    /// Replies to a dialer that shares no wire version with this node, so that both ends can report both version
+    /// ranges.
     async fn reply_incompatible(&self, mut send: SendStream) -> Result<(), HelloError> {
         frame::write(&mut send, self.encode()?).await?;
         let _ = send.finish();
@@ -176,11 +177,12 @@ impl Hello {
         &self,
         required: &BTreeSet<String>,
     ) -> Result<(), ReleaseMismatch> {
-        let named = self
+        let advertised = self
             .introduction
             .as_ref()
             .map(|introduction| &introduction.features);
-        let lacks = |feature: &&String| !named.is_some_and(|named| named.contains(*feature));
+        let lacks =
+            |feature: &&String| !advertised.is_some_and(|advertised| advertised.contains(*feature));
         match required.iter().find(lacks) {
             Some(feature) => Err(ReleaseMismatch::Lacks {
                 node: self.node,

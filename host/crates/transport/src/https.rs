@@ -183,18 +183,20 @@ struct Certificates {
 
 #[derive(Debug)]
 struct ServerCertificate {
-    made: SystemTime,
+    issued_at: SystemTime,
+    /// Whether the certificate was issued while the correct time was unknown, and so has the widest validity period.
     is_disputed: bool,
     /// The certificate of the issuing authority, in PEM.
-    by: String,
+    issuer: String,
     key: Arc<CertifiedKey>,
 }
 
 impl ServerCertificate {
-    /// Returns whether the certificate's age is below `than`. Returns `false` if the clock was set back past its
+    /// Returns whether the certificate's age is below `max_age`. Returns `false` if the clock was set back past its
     /// creation.
-    fn is_younger(&self, than: Duration, now: SystemTime) -> bool {
-        now.duration_since(self.made).is_ok_and(|age| age < than)
+    fn is_younger(&self, max_age: Duration, now: SystemTime) -> bool {
+        now.duration_since(self.issued_at)
+            .is_ok_and(|age| age < max_age)
     }
 }
 
@@ -221,28 +223,29 @@ impl Certificates {
 
     fn current_certificate(&self) -> Result<Arc<CertifiedKey>, IdentityError> {
         let authorities = self.authorities()?;
-        let by = authorities.first().map_or("", String::as_str);
+        let issuer = authorities.first().map_or("", String::as_str);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let (now, is_disputed) = (self.calendar.now(), self.calendar.is_disputed());
-        let last = current.as_ref().filter(|last| last.by == by);
+        let last = current.as_ref().filter(|last| last.issuer == issuer);
         let is_reusable = |certificate: &&ServerCertificate| {
             certificate.is_younger(RENEWAL_AGE, now) && certificate.is_disputed == is_disputed
         };
         if let Some(last) = last.filter(is_reusable) {
             return Ok(Arc::clone(&last.key));
         }
-        match self.issue_certificate(by, now, is_disputed) {
+        match self.issue_certificate(issuer, now, is_disputed) {
             Ok(key) => {
                 let key = Arc::new(key);
                 *current = Some(ServerCertificate {
-                    made: now,
+                    issued_at: now,
                     is_disputed,
-                    by: by.to_owned(),
+                    issuer: issuer.to_owned(),
                     key: Arc::clone(&key),
                 });
                 Ok(key)
             }
             Err(error) => {
+                // Renewal failed, so keep using the previous certificate until it expires.
                 let last = last.filter(|last| last.is_younger(SERVER_VALIDITY, now));
                 last.map(|last| Arc::clone(&last.key)).ok_or(error)
             }

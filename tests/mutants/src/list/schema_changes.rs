@@ -26,7 +26,7 @@ macro_rules! mutants_with_schema_changes {
         OutdatedEntryKept "outdated-entry-kept"
             "A row that is converted again keeps its earlier index entry."
             "host/crates/contract/src/migration/backfill.rs":
-                "self.retract(job, &key)?;" => ""
+                "self.remove_conversion(job, &key)?;" => ""
         SwapIsDuplicate "swap-is-duplicate"
             "Two rows that exchange their unique values abort the upgrade."
             "host/crates/contract/src/migration/backfill.rs":

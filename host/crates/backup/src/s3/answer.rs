@@ -67,24 +67,26 @@ const PARTIAL_DELETE: StatusCode = StatusCode::PRECONDITION_FAILED;
 
 /// Classifies a response. Rewrites the status of an error sent with status 200, which `object_store` would treat as a
 /// success.
-pub(super) fn classify(request: &HttpRequest, answer: &mut BufferedResponse) -> RetryClass {
-    if !answer.status().is_success() {
-        let by_code = element(xml(answer), "Code").and_then(by_code);
-        return by_code.unwrap_or_else(|| by_status(answer.status()));
+pub(super) fn classify(request: &HttpRequest, response: &mut BufferedResponse) -> RetryClass {
+    if !response.status().is_success() {
+        let by_code = element(xml(response), "Code").and_then(by_code);
+        return by_code.unwrap_or_else(|| classify_status(response.status()));
     }
-    let wants_xml = request.uri().query() == Some("delete") || is_listing(request);
+    let expects_xml = request.uri().query() == Some("delete") || is_listing(request);
     // Do not search a downloaded file for errors: it may contain any text.
-    if !wants_xml && request.method() == Method::GET && answer.headers().contains_key(LAST_MODIFIED)
+    if !expects_xml
+        && request.method() == Method::GET
+        && response.headers().contains_key(LAST_MODIFIED)
     {
         return RetryClass::Final;
     }
-    let text = xml(answer);
+    let text = xml(response);
     let failure = match root(text) {
         Some("Error") => Some(element(text, "Code").unwrap_or_default()),
         Some("DeleteResult") => element(text, "Code"),
         _ => None,
     };
-    let (status, verdict) = match failure {
+    let (status, retry_class) = match failure {
         Some("AccessDenied") => (StatusCode::FORBIDDEN, RetryClass::Final),
         // Do not retry: some servers reject already deleted files, each with a different code.
         Some(_) if root(text) == Some("DeleteResult") => (PARTIAL_DELETE, RetryClass::Final),
@@ -92,11 +94,11 @@ pub(super) fn classify(request: &HttpRequest, answer: &mut BufferedResponse) -> 
             StatusCode::INTERNAL_SERVER_ERROR,
             by_code(code).unwrap_or(RetryClass::PossiblyTransient),
         ),
-        None if wants_xml && !is_complete_xml(text) => return RetryClass::PossiblyTransient,
+        None if expects_xml && !is_complete_xml(text) => return RetryClass::PossiblyTransient,
         None => return RetryClass::Final,
     };
-    *answer.status_mut() = status;
-    verdict
+    *response.status_mut() = status;
+    retry_class
 }
 
 pub(super) fn is_listing(request: &HttpRequest) -> bool {
@@ -111,10 +113,10 @@ fn by_code(code: &str) -> Option<RetryClass> {
         (EXPIRED, RetryClass::Expired),
     ];
     let list = lists.iter().find(|(codes, _)| codes.contains(&code));
-    list.map(|(_, verdict)| *verdict)
+    list.map(|(_, retry_class)| *retry_class)
 }
 
-fn by_status(status: StatusCode) -> RetryClass {
+fn classify_status(status: StatusCode) -> RetryClass {
     match status.as_u16() {
         // The operation is unsupported, or the storage is full.
         501 | 505 | 507 => RetryClass::Final,
@@ -124,8 +126,8 @@ fn by_status(status: StatusCode) -> RetryClass {
 }
 
 /// The body, if it looks like XML.
-pub(super) fn xml(answer: &BufferedResponse) -> &str {
-    let body = answer.body().trim_ascii();
+pub(super) fn xml(response: &BufferedResponse) -> &str {
+    let body = response.body().trim_ascii();
     match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body) {
         body @ [b'<', ..] => str::from_utf8(body).unwrap_or_default(),
         _ => "",

@@ -38,14 +38,14 @@ pub(super) fn prepare(answer: &mut BufferedResponse) -> Result<(), ListingError>
     let mut page = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (key, rest) = part.split_at(part.find('<').unwrap_or(0));
-        let segments = Vec::from_iter(key.split_terminator('/').map(escaped));
+        let segments = Vec::from_iter(key.split_terminator('/').map(escape_segment));
         page.extend(["<Key>", segments.join("/").as_str(), rest]);
     }
     *answer.body_mut() = page.into();
     Ok(())
 }
 
-fn escaped(segment: &str) -> String {
+fn escape_segment(segment: &str) -> String {
     if segment.is_empty() {
         "%2F".to_owned()
     } else if matches!(segment, "." | "..") || has_control(segment) {
@@ -57,7 +57,7 @@ fn escaped(segment: &str) -> String {
 
 /// Returns whether XML text contains a control character, literally or as a numeric reference.
 fn has_control(text: &str) -> bool {
-    let numbered = text.split("&#").skip(1).filter_map(|rest| {
+    let referenced_bytes = text.split("&#").skip(1).filter_map(|rest| {
         let (number, _) = rest.split_once(';')?;
         match number.strip_prefix('x') {
             Some(hex) => u8::from_str_radix(hex, 16).ok(),
@@ -65,6 +65,6 @@ fn has_control(text: &str) -> bool {
         }
     });
     text.bytes()
-        .chain(numbered)
+        .chain(referenced_bytes)
         .any(|byte| byte.is_ascii_control())
 }

@@ -24,7 +24,7 @@ const SOCKS_PORT: u16 = 1080;
 pub(super) struct Proxies {
     variables: Variables,
     /// Whether plain HTTP goes through a proxy too.
-    takes_plain: bool,
+    proxies_plain_http: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Proxies {
     pub(super) fn for_bucket(variables: &Variables) -> Self {
         Self {
             variables: variables.clone(),
-            takes_plain: true,
+            proxies_plain_http: true,
         }
     }
 
@@ -59,23 +59,23 @@ impl Proxies {
     pub(super) fn for_credentials(variables: &Variables) -> Self {
         Self {
             variables: variables.clone(),
-            takes_plain: false,
+            proxies_plain_http: false,
         }
     }
 
     pub(super) fn to(&self, target: &Uri) -> Result<Option<Proxy>, BadProxy> {
-        let (names, usual_port) = match is_plain(target) {
-            true if !self.takes_plain => return Ok(None),
+        let (names, default_port) = match is_plain(target) {
+            true if !self.proxies_plain_http => return Ok(None),
             true => (&FOR_HTTP, 80),
             false => (&FOR_HTTPS, 443),
         };
         let host = target.host().unwrap_or_default().to_ascii_lowercase();
-        let port = target.port_u16().unwrap_or(usual_port);
+        let port = target.port_u16().unwrap_or(default_port);
         let lists = NO_PROXY_VARIABLES
             .iter()
             .filter_map(|name| self.variables.get(name));
         let mut exceptions = lists.flat_map(|list| list.split([',', ' ']));
-        if exceptions.any(|entry| covers(&entry.to_ascii_lowercase(), &host, port)) {
+        if exceptions.any(|entry| matches_no_proxy(&entry.to_ascii_lowercase(), &host, port)) {
             return Ok(None);
         }
         let named = self.variables.first(names);
@@ -87,20 +87,20 @@ impl Proxies {
 impl Proxy {
     fn parse(variable: &'static str, url: &str) -> Option<Self> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-        let (login, place) = match rest.rsplit_once('@') {
-            Some((login, place)) => (Some(login), place),
+        let (login, host_and_port) = match rest.rsplit_once('@') {
+            Some((login, host_and_port)) => (Some(login), host_and_port),
             None => (None, rest),
         };
         let socks = |resolves_names| Protocol::Socks { resolves_names };
-        let (protocol, scheme, usual_port) = match scheme.to_ascii_lowercase().as_str() {
+        let (protocol, scheme, default_port) = match scheme.to_ascii_lowercase().as_str() {
             "http" => (Protocol::Http, "http", 80),
             "https" => (Protocol::Http, "https", 443),
             "socks5" => (socks(false), "http", SOCKS_PORT),
             "socks5h" => (socks(true), "http", SOCKS_PORT),
             _ => return None,
         };
-        let (host, port) = split_port(place.split('/').next()?);
-        let port: u16 = port.map_or(Ok(usual_port), str::parse).ok()?;
+        let (host, port) = split_port(host_and_port.split('/').next()?);
+        let port: u16 = port.map_or(Ok(default_port), str::parse).ok()?;
         let address: Uri = format!("{scheme}://{host}:{port}").parse().ok()?;
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let login = login.map(|login| login.split_once(':').unwrap_or((login, "")));
@@ -128,11 +128,11 @@ impl Proxy {
 
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = self
+        let host_and_port = self
             .address
             .authority()
             .map_or("", |authority| authority.as_str());
-        write!(f, "the proxy {place} from {}", self.variable)
+        write!(f, "the proxy {host_and_port} from {}", self.variable)
     }
 }
 
@@ -141,16 +141,16 @@ pub(super) fn is_plain(target: &Uri) -> bool {
 }
 
 /// Splits off the port, ignoring the colons within an IPv6 address.
-fn split_port(place: &str) -> (&str, Option<&str>) {
-    match place.rsplit_once(':') {
+fn split_port(host_and_port: &str) -> (&str, Option<&str>) {
+    match host_and_port.rsplit_once(':') {
         Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),
-        _ => (place, None),
+        _ => (host_and_port, None),
     }
 }
 
 /// Returns whether a `NO_PROXY` entry matches. An entry is `*`, a domain, an address or a network, with an optional
 /// port.
-fn covers(entry: &str, host: &str, port: u16) -> bool {
+fn matches_no_proxy(entry: &str, host: &str, port: u16) -> bool {
     let (entry, only_port) = split_port(entry);
     if only_port.is_some_and(|text| text.parse() != Ok(port)) {
         return false;
@@ -162,8 +162,8 @@ fn covers(entry: &str, host: &str, port: u16) -> bool {
         return is_in_network(address, entry).unwrap_or(false);
     }
     let domain = entry.trim_start_matches(['*', '.']);
-    let below = host.strip_suffix(domain).filter(|_| !domain.is_empty());
-    below.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
+    let subdomain = host.strip_suffix(domain).filter(|_| !domain.is_empty());
+    subdomain.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
 fn ip_address(text: &str) -> Option<IpAddr> {
@@ -174,10 +174,10 @@ fn is_in_network(address: IpAddr, network: &str) -> Option<bool> {
     let Some((first, length)) = network.split_once('/') else {
         return Some(ip_address(network)? == address);
     };
-    let shared = match (ip_address(first)?, address) {
+    let common_prefix_bits = match (ip_address(first)?, address) {
         (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
         (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
         _ => return None,
     };
-    Some(shared >= length.parse::<u32>().ok()?)
+    Some(common_prefix_bits >= length.parse::<u32>().ok()?)
 }

@@ -63,15 +63,15 @@ pub(crate) fn explain(error_text: &str) -> String {
         };
         return format!("the server returned {status}, without an S3 error code: {remedy}");
     }
-    let last = error_text
+    let cause = error_text
         .rsplit("HTTP error: ")
         .next()
         .unwrap_or(error_text);
-    match last.starts_with(NO_RESPONSE) {
-        true => last.to_owned(),
+    match cause.starts_with(NO_RESPONSE) {
+        true => cause.to_owned(),
         false => {
-            let last = last.trim_start_matches("Generic S3 error: ");
-            format!("{last}: check the AWS_* environment variables")
+            let cause = cause.trim_start_matches("Generic S3 error: ");
+            format!("{cause}: check the AWS_* environment variables")
         }
     }
 }
@@ -114,10 +114,10 @@ fn missing_permission(error_text: &str) -> &str {
     let named =
         named.and_then(|(_, rest)| rest.trim_start_matches([':', ' ']).split([' ', '<']).next());
     let request = error_text.split(" - ").next().unwrap_or(error_text);
-    let is = |method: &str| request.contains(&format!("performing {method} "));
-    named.unwrap_or(if is("PUT") {
+    let has_method = |method: &str| request.contains(&format!("performing {method} "));
+    named.unwrap_or(if has_method("PUT") {
         "s3:PutObject"
-    } else if is("POST") || is("DELETE") {
+    } else if has_method("POST") || has_method("DELETE") {
         "s3:DeleteObject"
     } else if request.contains("list-type=2") {
         "s3:ListBucket"

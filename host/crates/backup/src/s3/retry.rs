@@ -23,7 +23,8 @@ use crate::key::random;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The maximum number of doubtful, expired or corrective responses per request. The last one is returned.
+/// The maximum number of attempts per request that end in a possibly transient error, expired credentials or a
+/// redirect. The response to the last attempt is returned.
 pub(super) const MAX_SPURIOUS_RETRIES: usize = 6;
 
 #[derive(Clone)]
@@ -59,10 +60,10 @@ impl RetryClient {
         &self,
         request: &mut HttpRequest,
     ) -> (Result<BufferedResponse, HttpError>, RetryClass) {
-        let (mut sent, used) = (request.clone(), self.corrections().clone());
+        let (mut sent, used_corrections) = (request.clone(), self.corrections().clone());
         if let Some(credentials) = &self.credentials {
             match credentials.get_credential().await {
-                Ok(credential) => used.sign_again(&mut sent, &credential),
+                Ok(credential) => used_corrections.sign_again(&mut sent, &credential),
                 Err(error) => return (Err(failed(error)), RetryClass::Final),
             }
         }
@@ -71,26 +72,26 @@ impl RetryClient {
             Err(fault) if fault.may_pass => return (Err(failed(fault)), RetryClass::Transient),
             Err(fault) => return (Err(failed(fault)), RetryClass::Final),
         };
-        let mut verdict = classify(&sent, &mut answer);
+        let mut retry_class = classify(&sent, &mut answer);
         if answer.status().is_success()
             && is_listing(&sent)
-            && let Err(flaw) = listing::prepare(&mut answer)
+            && let Err(listing_error) = listing::prepare(&mut answer)
         {
-            return (Err(failed(flaw)), RetryClass::PossiblyTransient);
+            return (Err(failed(listing_error)), RetryClass::PossiblyTransient);
         }
         if let Some(credentials) = &self.credentials {
-            if verdict == RetryClass::Expired {
+            if retry_class == RetryClass::Expired {
                 credentials.forget();
             }
-            if let Some(better) = used.after(&sent, &answer) {
-                *self.corrections() = better;
-                verdict = RetryClass::PossiblyTransient;
+            if let Some(updated) = used_corrections.after(&sent, &answer) {
+                *self.corrections() = updated;
+                retry_class = RetryClass::PossiblyTransient;
             } else if let Some(target) = redirection(sent.uri(), &answer) {
                 *request.uri_mut() = target;
-                verdict = RetryClass::PossiblyTransient;
+                retry_class = RetryClass::PossiblyTransient;
             }
         }
-        (Ok(answer), verdict)
+        (Ok(answer), retry_class)
     }
 }
 
@@ -114,23 +115,23 @@ impl HttpService for RetryClient {
     /// Sends a request with retries, which is safe because all repository requests are idempotent.
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let deadline = Instant::now() + self.timeout;
-        let (mut pause, mut doubts) = (INITIAL_BACKOFF, 0);
+        let (mut backoff, mut spurious_failures) = (INITIAL_BACKOFF, 0);
         loop {
-            let (result, verdict) = self.attempt(&mut request).await;
-            doubts += usize::from(matches!(
-                verdict,
+            let (result, retry_class) = self.attempt(&mut request).await;
+            spurious_failures += usize::from(matches!(
+                retry_class,
                 RetryClass::PossiblyTransient | RetryClass::Expired
             ));
-            if verdict == RetryClass::Final
-                || doubts == MAX_SPURIOUS_RETRIES
+            if retry_class == RetryClass::Final
+                || spurious_failures == MAX_SPURIOUS_RETRIES
                 || Instant::now() >= deadline
             {
                 return result.map(|answer| answer.map(Into::into));
             }
             // Add jitter, so that requests rejected together do not retry together.
-            let [lot] = random().unwrap_or([u8::MAX]);
-            sleep(pause / 2 + pause * u32::from(lot) / 512).await;
-            pause = MAX_BACKOFF.min(pause * 2);
+            let [jitter] = random().unwrap_or([u8::MAX]);
+            sleep(backoff / 2 + backoff * u32::from(jitter) / 512).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 }

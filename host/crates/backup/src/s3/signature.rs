@@ -57,12 +57,12 @@ impl Credentials {
     }
 
     fn source(&self) -> object_store::Result<AwsCredentialProvider> {
-        let mut kept = self.cached_provider();
-        let source = match kept.take() {
+        let mut cached = self.cached_provider();
+        let source = match cached.take() {
             Some(source) => source,
             None => Arc::clone(self.settings.clone().build()?.credentials()),
         };
-        Ok(Arc::clone(kept.insert(source)))
+        Ok(Arc::clone(cached.insert(source)))
     }
 }
 
@@ -92,8 +92,8 @@ pub(super) struct Corrections {
 
 impl Corrections {
     fn now(&self) -> SystemTime {
-        let its = self.clock.map(|(time, since)| time + since.elapsed());
-        its.unwrap_or_else(SystemTime::now)
+        let server_time = self.clock.map(|(time, since)| time + since.elapsed());
+        server_time.unwrap_or_else(SystemTime::now)
     }
 
     /// Returns updated corrections if the response reveals a wrong region, clock skew or unsupported checksums.
@@ -119,11 +119,12 @@ impl Corrections {
             time.filter(|time| skew(time).unwrap_or_else(|behind| behind.duration()) > MAX_SKEW);
 
         let has_checksum = sent.method() == Method::PUT && sent.headers().contains_key(CHECKSUM);
-        let is_unknown = matches!(
+        let is_invalid_request = matches!(
             element(body, "Code"),
             Some("InvalidArgument" | "InvalidRequest")
         );
-        let refuses = has_checksum && (status == 501 || (is_unknown && body.contains(CHECKSUM)));
+        let refuses =
+            has_checksum && (status == 501 || (is_invalid_request && body.contains(CHECKSUM)));
 
         (region.is_some() || time.is_some() || refuses).then(|| Self {
             clock: time.map(|time| (time, Instant::now())).or(self.clock),
@@ -202,9 +203,9 @@ pub(super) fn sign(
     let scope = format!("{}/{region}/s3/aws4_request", time.get(..8)?);
     let hash = digest::digest(&digest::SHA256, canonical.as_bytes());
     let hash = HEXLOWER.encode(hash.as_ref());
-    let statement = format!("{ALGORITHM}\n{time}\n{scope}\n{hash}");
+    let string_to_sign = format!("{ALGORITHM}\n{time}\n{scope}\n{hash}");
     let secret = format!("AWS4{}", credential.secret_key).into_bytes();
-    let steps = scope.split('/').chain([statement.as_str()]);
+    let steps = scope.split('/').chain([string_to_sign.as_str()]);
     let signature = steps.fold(secret, |key, step| {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
         hmac::sign(&key, step.as_bytes()).as_ref().to_vec()
@@ -220,11 +221,13 @@ pub(super) fn sign(
 }
 
 fn host(target: &Uri) -> Option<String> {
-    let usual = if is_plain(target) { 80 } else { 443 };
-    Some(match target.port_u16().filter(|port| *port != usual) {
-        Some(port) => format!("{}:{port}", target.host()?),
-        None => target.host()?.to_owned(),
-    })
+    let default_port = if is_plain(target) { 80 } else { 443 };
+    Some(
+        match target.port_u16().filter(|port| *port != default_port) {
+            Some(port) => format!("{}:{port}", target.host()?),
+            None => target.host()?.to_owned(),
+        },
+    )
 }
 
 /// Returns the signed header names and the canonical request.

@@ -128,10 +128,10 @@ impl Transport {
 impl Fault {
     fn new(target: &Uri, proxy: Option<&Proxy>, error: &(dyn Error + 'static)) -> Self {
         let chain = || iter::successors(Some(error), |error| next_source(*error));
-        let lasting = chain().find_map(permanent_error_remedy);
+        let permanent_remedy = chain().find_map(permanent_error_remedy);
         let port = target.port_u16().map(|port| format!(":{port}"));
         let host = target.host().unwrap_or_default().to_owned() + &port.unwrap_or_default();
-        let (route, usual) = match proxy {
+        let (route, default_remedy) = match proxy {
             Some(proxy) => (
                 format!("{host} through {proxy}"),
                 "check that proxy, or add the host to NO_PROXY",
@@ -145,8 +145,8 @@ impl Fault {
         Self {
             route,
             cause: cause.trim_start_matches("tunnel error: ").to_owned(),
-            remedy: lasting.unwrap_or(usual),
-            may_pass: lasting.is_none(),
+            remedy: permanent_remedy.unwrap_or(default_remedy),
+            may_pass: permanent_remedy.is_none(),
         }
     }
 }

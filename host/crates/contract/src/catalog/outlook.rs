@@ -62,7 +62,7 @@ impl RollbackOutlook {
             .or(new.sdk.as_deref())
             .unwrap_or_default();
         let [written, read] = [new, old].map(|layout| row_type::without_defaults(&layout.row_type));
-        let (dropped, fits) = row_type::check_dropping(&written, &read, sdk);
+        let (dropped, compatibility) = row_type::check_dropping(&written, &read, sdk);
         if old_converts {
             if new.sdk.is_some()
                 && let Err(reason) = row_type::check_defaults(&new.row_type, &old.row_type, sdk)
@@ -76,14 +76,15 @@ impl RollbackOutlook {
                     .map(|field| format!("`{field}` is dropped from `{table}`")),
             );
             self.closed_by_values.extend(
-                fits.err()
+                compatibility
+                    .err()
                     .map(|reason| format!("in the old plugin's `{table}`, {reason}")),
             );
             if row_type::is_opaque(&read) {
                 self.closed_by_values
                     .push(format!("the row types of `{table}` cannot be compared"));
             }
-        } else if !dropped.is_empty() || fits.is_err() {
+        } else if !dropped.is_empty() || compatibility.is_err() {
             self.closed_by_writes.push(format!(
                 "the old plugin was built with an SDK that cannot convert the new rows of `{table}`; to avoid this, \
                  first deploy the old source with the new SDK"

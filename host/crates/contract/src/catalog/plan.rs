@@ -1,8 +1,8 @@
 //! Decides whether a plugin can take over the stored tables, and what must be converted first.
 //!
-//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
-//! *layout* is a table's version together with its row type. The *catalog* is a stored table that describes the keys,
-//! row types and indexes of the other tables.
+//! A schema change converts rows into hidden *shadow* tables, which then replace the visible tables. A *layout* is a
+//! table's version together with its row type. The *catalog* is a stored table that describes the keys, row types and
+//! indexes of the other tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,6 +143,7 @@ impl Plan {
     }
 }
 
+/// Returns the stored tables and indexes to delete. Fails if a table with rows is neither declared nor dropped.
 fn deleted_tables(
     old: &Catalog,
     stored: &RowsSummary,
@@ -177,12 +178,12 @@ impl Planner<'_> {
             sdk: Some(self.sdk.to_owned()),
             plugin: row_type::is_opaque(&table.row_type).then(|| self.plugin.to_string()),
         };
-        let equal = before.layouts.iter().find(|(_, stored)| {
+        let matching_layout = before.layouts.iter().find(|(_, stored)| {
             (stored.version, &stored.sdk, &stored.plugin)
                 == (layout.version, &layout.sdk, &layout.plugin)
                 && row_type::are_equal(&stored.row_type, &layout.row_type)
         });
-        let (current, layout) = match equal {
+        let (current, layout) = match matching_layout {
             Some((number, stored)) => (*number, stored.clone()),
             None => (
                 before
@@ -211,6 +212,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Determines the work that brings a table with rows to the layout numbered `layout`.
     fn job(
         &self,
         table: &TableDeclaration,
@@ -221,7 +223,7 @@ impl Planner<'_> {
         let changes_keys = before.key != table.key;
         let rewrites = changes_keys || stored.versions.keys().any(|number| *number != layout);
         let needs_build = |position: &usize| {
-            rewrites || !is_usable(before, &table.indexes[*position], table.version)
+            rewrites || !can_reuse_index(before, &table.indexes[*position], table.version)
         };
         let mut job = Job {
             table: table.clone(),
@@ -258,6 +260,7 @@ impl Planner<'_> {
         Ok(job)
     }
 
+    /// Checks that rows stored in `layout` can be converted, and records the affected fields in `job`.
     fn check_layout(&self, layout: &Layout, job: &mut Job) -> Result<(), Incompatible> {
         let (table, stored, declared) = (job.table.name.clone(), layout.version, job.table.version);
         if stored > declared {
@@ -268,6 +271,7 @@ impl Planner<'_> {
             });
         }
         let (old, new) = (&layout.row_type, &job.table.row_type);
+        // The fields that a conversion from new to old would drop are the fields that the new type adds.
         let (renamed, mut added) = (
             row_type::renamed(old, new, self.sdk),
             row_type::check_dropping(new, old, self.sdk).0,
@@ -316,7 +320,7 @@ impl Planner<'_> {
 }
 
 /// Whether the stored index is complete, has the declared entries, and is unique if it must be.
-fn is_usable(before: &Entry, index: &IndexDeclaration, version: u32) -> bool {
+fn can_reuse_index(before: &Entry, index: &IndexDeclaration, version: u32) -> bool {
     before.indexes.get(&index.name).is_some_and(|stored| {
         (stored.state, stored.version) == (IndexState::Ready, version)
             && stored.encoding == index.encoding

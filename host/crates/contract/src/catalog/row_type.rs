@@ -1,7 +1,7 @@
 //! Compares the row types of two plugins, which may have been built with different SDKs.
 //!
-//! Conversion validates every row, so these rules only refuse early what the types already show.
-//! The types come from guests and may be malformed. The JSON parser has limited their depth.
+//! The types are JSON Schemas with `x-` extensions. This comparison only rejects an upgrade early: the conversion later
+//! validates every row. The types come from plugins and may be malformed, but the JSON parser has limited their depth.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,7 +105,8 @@ pub(super) fn renamed(old: &Value, new: &Value, reader_sdk: &str) -> BTreeMap<St
     compare(old, new, reader_sdk).renamed
 }
 
-/// The only part of [`check`] that converting the rows cannot replace: an omitted field must keep its default.
+/// Checks that each optional field keeps its default. Converting the rows cannot detect a changed default, because a
+/// row that omits the field is valid under both types.
 pub(super) fn check_defaults(old: &Value, new: &Value, reader_sdk: &str) -> Result<(), String> {
     let path = compare(old, new, reader_sdk).changed_default;
     path.map_or(Ok(()), |path| Err(format!("`{path}` {CHANGED_DEFAULT}")))
@@ -120,7 +121,7 @@ fn compare(old: &Value, new: &Value, reader_sdk: &str) -> Loss {
         steps: 0,
     };
     comparison
-        .types(old, new, "row")
+        .compare_types(old, new, "row")
         .unwrap_or_else(|TooComplex| Loss {
             error: Some("`row` has too many alternatives to compare".to_owned()),
             ..Loss::default()
@@ -139,7 +140,7 @@ struct Loss {
 }
 
 impl Loss {
-    fn narrower(path: &str) -> Self {
+    fn narrowed_type(path: &str) -> Self {
         let mut loss = Self::default();
         loss.refuse(path, "takes fewer values than before");
         loss
@@ -178,6 +179,7 @@ impl Comparison<'_> {
         (self.steps <= MAX_STEPS).then_some(()).ok_or(TooComplex)
     }
 
+    /// Flattens nested unions into a list of their alternatives.
     fn alternatives<'v>(&mut self, shape: &'v Value) -> Result<Vec<&'v Value>, TooComplex> {
         let (mut pending, mut found) = (vec![shape], Vec::new());
         while let Some(shape) = pending.pop() {
@@ -190,13 +192,16 @@ impl Comparison<'_> {
         Ok(found)
     }
 
-    fn types(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
+    /// Compares two types. Each alternative or enum value of `old` must be accepted by some alternative of `new`,
+    /// called its reader.
+    fn compare_types(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
         self.step(path)?;
         let mut loss = Loss::default();
         let mut constants = BTreeSet::new();
         let mut readers = Vec::new();
         for reader in self.alternatives(new)? {
             match list(&reader["enum"]) {
+                // An alternative without a type accepts every value.
                 [] if reader["type"].is_null() => return Ok(loss),
                 [] => readers.push(reader),
                 values => {
@@ -217,7 +222,7 @@ impl Comparison<'_> {
                     for value in values {
                         let text = value.to_string();
                         self.step(&text)?;
-                        let is_stored = value.as_str().is_none_or(|name| writes(old, name));
+                        let is_stored = value.as_str().is_none_or(|name| is_written(old, name));
                         if is_stored && !constants.contains(&text) {
                             loss.add(self.best_reader(&type_of(value), &readers, path)?);
                         }
@@ -241,7 +246,7 @@ impl Comparison<'_> {
             self.step(path)?;
             let loss = match (old["type"].as_str(), new["type"].as_str()) {
                 (Some("object"), Some("object")) => self.fields(old, new, path)?,
-                (Some("array"), Some("array")) => self.items(old, new, path)?,
+                (Some("array"), Some("array")) => self.compare_items(old, new, path)?,
                 _ if self.reads_scalar(old, new) || self.reads_foreign(old, new) => Loss::default(),
                 _ => continue,
             };
@@ -251,7 +256,7 @@ impl Comparison<'_> {
             losses.push(loss);
         }
         let least = losses.into_iter().min_by_key(Loss::severity);
-        Ok(least.unwrap_or_else(|| Loss::narrower(path)))
+        Ok(least.unwrap_or_else(|| Loss::narrowed_type(path)))
     }
 
     fn reads_scalar(&self, old: &Value, new: &Value) -> bool {
@@ -282,33 +287,33 @@ impl Comparison<'_> {
         }
     }
 
-    fn items(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
+    fn compare_items(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
         let (before, after) = (list(&old["prefixItems"]), list(&new["prefixItems"]));
         if !after.is_empty() && after.len() != before.len() {
-            return Ok(Loss::narrower(path));
+            return Ok(Loss::narrowed_type(path));
         }
         let path = format!("{path}[]");
         let mut loss = Loss::default();
         for position in 0..before.len().max(1) {
             let old = before.get(position).unwrap_or(&old["items"]);
             let new = after.get(position).unwrap_or(&new["items"]);
-            loss.add(self.types(old, new, &path)?);
+            loss.add(self.compare_types(old, new, &path)?);
         }
         Ok(loss)
     }
 
     fn fields(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
-        let mut loss = self.map_entries(old, new, path)?;
+        let mut loss = self.compare_map_entries(old, new, path)?;
         for (name, before) in fields_of(old) {
             if let Some(written) = new[UNWRITTEN][name].as_str()
-                && writes(old, name)
+                && is_written(old, name)
             {
                 loss.renamed
                     .insert(format!("{path}.{name}"), format!("{path}.{written}"));
             }
             let path = format!("{path}.{name}");
             self.step(&path)?;
-            if !writes(old, name) {
+            if !is_written(old, name) {
                 continue;
             }
             if new[UNWRITTEN].get(name).is_some_and(Value::is_null) {
@@ -318,7 +323,7 @@ impl Comparison<'_> {
                 loss.dropped.insert(path);
                 continue;
             };
-            loss.add(self.types(before, after, &path)?);
+            loss.add(self.compare_types(before, after, &path)?);
             if before[OPTIONAL] == true && before[DEFAULT] != after[DEFAULT] {
                 loss.refuse(&path, CHANGED_DEFAULT);
                 loss.changed_default.get_or_insert(path);
@@ -328,7 +333,10 @@ impl Comparison<'_> {
             let name = name.as_str().unwrap_or_default();
             let path = format!("{path}.{name}");
             self.step(&path)?;
-            match old["properties"].get(name).filter(|_| writes(old, name)) {
+            match old["properties"]
+                .get(name)
+                .filter(|_| is_written(old, name))
+            {
                 None => loss.refuse(&path, "is new and has no default"),
                 Some(before) if before[OPTIONAL] == true => {
                     loss.refuse(&path, "is no longer optional")
@@ -340,22 +348,27 @@ impl Comparison<'_> {
     }
 
     /// Compares the members that `old` allows besides its named fields.
-    fn map_entries(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
+    fn compare_map_entries(
+        &mut self,
+        old: &Value,
+        new: &Value,
+        path: &str,
+    ) -> Result<Loss, TooComplex> {
         let Some(before) = map_values(old) else {
             return Ok(Loss::default());
         };
         let Some(after) = map_values(new) else {
-            return Ok(Loss::narrower(path));
+            return Ok(Loss::narrowed_type(path));
         };
-        let mut loss = self.types(before, after, &format!("{path}[]"))?;
+        let mut loss = self.compare_types(before, after, &format!("{path}[]"))?;
         for (name, after) in fields_of(new) {
             if old["properties"].get(name).is_none() {
-                loss.add(self.types(before, after, &format!("{path}.{name}"))?);
+                loss.add(self.compare_types(before, after, &format!("{path}.{name}"))?);
             }
         }
-        // Only this SDK describes every type of key.
+        // Only the JavaScript SDK describes every type of key.
         if let ("javascript", Some(keys)) = (self.reader_sdk, old.get("propertyNames")) {
-            loss.add(self.types(keys, &new["propertyNames"], &format!("{path}[key]"))?);
+            loss.add(self.compare_types(keys, &new["propertyNames"], &format!("{path}[key]"))?);
         }
         Ok(loss)
     }
@@ -366,13 +379,13 @@ fn list(value: &Value) -> &[Value] {
 }
 
 /// Whether stored values of a record or an enum can have this field or variant.
-fn writes(shape: &Value, name: &str) -> bool {
+fn is_written(shape: &Value, name: &str) -> bool {
     shape[UNWRITTEN].get(name).is_none()
 }
 
 /// A variant with data is a record whose only required field is the variant's name.
 fn is_unwritten_variant(shape: &Value) -> bool {
-    matches!(list(&shape["required"]), [Value::String(name)] if !writes(shape, name))
+    matches!(list(&shape["required"]), [Value::String(name)] if !is_written(shape, name))
 }
 
 fn fields_of(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

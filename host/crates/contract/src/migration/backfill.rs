@@ -1,4 +1,4 @@
-//! Fills the shadow tables: first by a scan, and then from the keys that were written behind the scan.
+//! Fills the shadow tables. A scan converts all rows, and rows that changed after being scanned are converted again.
 //!
 //! Invariant: the shadows hold exactly the conversion of every scanned row that is not dirty. They may also hold an
 //! outdated conversion of a dirty row. A unique shadow index never has a duplicate.
@@ -166,14 +166,15 @@ impl<'a> Batch<'a, '_> {
                     return Ok(());
                 }
                 let row = if cursor.is_some() {
+                    // Appending a zero byte gives the smallest key after this one.
                     self.move_cursor(table, Some([&key[..], &[0]].concat()));
                     Some(row)
                 } else {
                     self.rows.remove(&dirty, &key)?;
-                    self.retract(job, &key)?;
+                    self.remove_conversion(job, &key)?;
                     self.rows.get(table, &key)?
                 };
-                let added = row.map_or(Ok(()), |row| self.add(job, &key, &row));
+                let added = row.map_or(Ok(()), |row| self.convert_row(job, &key, &row));
                 added
                     .and_then(|()| self.space.check(self.rows))
                     .map_err(|error| error.at_row(table, &key))?;
@@ -184,7 +185,8 @@ impl<'a> Batch<'a, '_> {
         Ok(())
     }
 
-    /// The next table, with the cursor of its scan, or without one if its dirty keys are due.
+    /// Returns the next job and its scan cursor. A cursor of `None` means that the job's dirty keys are to be
+    /// converted.
     ///
     /// Scans come first, so that a row that is written often is converted again only near the end. If space is short,
     /// dirty keys come first, because they may be deletions.
@@ -234,12 +236,12 @@ impl<'a> Batch<'a, '_> {
     }
 
     /// Converts a row that has nothing in the shadows.
-    fn add(&mut self, job: &Job, key: &[u8], row: &Row) -> Result<(), MigrationError> {
+    fn convert_row(&mut self, job: &Job, key: &[u8], row: &Row) -> Result<(), MigrationError> {
         let (table, converted) = (&job.table.name, self.converter.convert(job, key, row)?);
         // The row's key in each of `job.shadows()`.
         let mut shadow_keys = Vec::new();
         if job.changes_keys {
-            self.claim(job, &converted.key, || {
+            self.resolve_conflict(job, &converted.key, || {
                 "the same key in the new encoding".to_owned()
             })?;
             self.rows
@@ -255,12 +257,13 @@ impl<'a> Batch<'a, '_> {
         }
         for ((name, index), position) in job.built_indexes().zip(&job.indexes) {
             let (shadow, entry) = (Role::Shadow.of(&name), &converted.entries[*position]);
+            // An index entry is the indexed value followed by the row's key.
             let value = &entry[..entry.len() - converted.key.len()];
             if index.unique
                 && !key::has_null(value)
-                && let Some(holder) = self.holder_of(&shadow, value)?
+                && let Some(holder) = self.find_row_with_value(&shadow, value)?
             {
-                self.claim(job, &holder, || {
+                self.resolve_conflict(job, &holder, || {
                     format!(
                         "the same value {} in the unique index `{name}`",
                         key::display(value)
@@ -276,7 +279,11 @@ impl<'a> Batch<'a, '_> {
     }
 
     /// The new key of the row that has this value in a shadow index.
-    fn holder_of(&mut self, shadow: &str, value: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    fn find_row_with_value(
+        &mut self,
+        shadow: &str,
+        value: &[u8],
+    ) -> Result<Option<Vec<u8>>, StoreError> {
         let (end, mut holder) = ([value, &[u8::MAX]].concat(), None);
         self.rows.scan(
             shadow,
@@ -293,9 +300,10 @@ impl<'a> Batch<'a, '_> {
         Ok(holder)
     }
 
-    /// Takes a unique value from the row with the new key `holder`. That is allowed only if the holder is dirty: it may
-    /// have given the value up, and is checked again when it is converted.
-    fn claim(
+    /// Resolves a uniqueness conflict with the already converted row whose new key is `holder`. If that row is dirty,
+    /// it may no longer have the value, so its conversion is removed and is checked again later. Otherwise the conflict
+    /// is a real duplicate.
+    fn resolve_conflict(
         &mut self,
         job: &Job,
         holder: &[u8],
@@ -312,7 +320,7 @@ impl<'a> Batch<'a, '_> {
         match old_key {
             None => Ok(()),
             Some(key) if self.rows.get(&Role::Dirty.of(table), &key)?.is_some() => {
-                Ok(self.retract(job, &key)?)
+                Ok(self.remove_conversion(job, &key)?)
             }
             Some(key) => Err(MigrationError::refusal(format!(
                 "it is a duplicate, because {table}[{}] has {}: change or delete one of the two rows",
@@ -323,7 +331,7 @@ impl<'a> Batch<'a, '_> {
     }
 
     /// Removes the outdated conversion of a row from the shadows.
-    fn retract(&mut self, job: &Job, key: &[u8]) -> Result<(), StoreError> {
+    fn remove_conversion(&mut self, job: &Job, key: &[u8]) -> Result<(), StoreError> {
         let converted = Role::Converted.of(&job.table.name);
         let Some(shadow_keys) = self.rows.get(&converted, key)? else {
             return Ok(());

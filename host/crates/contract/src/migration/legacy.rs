@@ -47,6 +47,7 @@ pub(super) fn fill_indexes(
         if !catalog.has_filling_index() {
             return Ok(());
         }
+        // An unchanged checksum of the rows means that the last call wrote nothing.
         if last_sum.replace(rows.sum()) == Some(rows.sum()) {
             return Err(MigrationError::refusal(format!(
                 "`{FILL_INDEXES}` makes no progress: update the plugin's SDK"

@@ -1,7 +1,6 @@
 //! Begins and ends an online schema change, and reports its progress.
 //!
 //! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*.
-//! The *catalog* is a stored table that describes the keys, row types and indexes of the other tables.
 
 use super::error::shortened;
 use crate::Digest;

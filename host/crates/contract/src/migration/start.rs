@@ -59,7 +59,9 @@ pub fn start<M: Machine + 'static>(
     let source = match source {
         Some(source) if !plan.jobs.is_empty() => source,
         source => {
-            // A checkpoint without an image restarts the running plugin, and must not end the operation.
+            // No rows need converting. End a pending schema change only if this plugin is its target or this is a dry
+            // run: a checkpoint without a memory image also restarts the running plugin, and the change must survive
+            // that.
             let was_prepared = operation::is_pending_for(&rows, spec.plugin);
             if was_prepared || conversion != Conversion::Complete {
                 operation::end(&mut rows);
@@ -67,7 +69,8 @@ pub fn start<M: Machine + 'static>(
             switch::reinstate(&mut rows, spec.plugin)?;
             switch::adopt(&mut rows, &plan, &spec.limits)?;
             let mut machine = instantiate(spec, &rows, source)?;
-            // Upgrades in older logs were not prepared, and must replay as they were first applied.
+            // Upgrades in the logs of earlier releases recorded no pending operation and did not build indexes here.
+            // They must replay as they were first applied.
             if was_prepared && conversion == Conversion::Complete {
                 drop(rows);
                 legacy::fill_indexes(&mut machine, &target)?;

@@ -9,8 +9,8 @@
 //! bytes:   u32 length | so many bytes                                                   little-endian
 //! ```
 //!
-//! Plain rows depend on nothing but the rows. Linked ones need the files of a tree, and never leave the cluster. Only
-//! linked rows include the internal tables of a schema change.
+//! The *plain* encoding is self-contained. The *linked* encoding refers to the files of a tree, and never leaves the
+//! cluster. Only the linked encoding includes the internal tables of a schema change.
 //!
 //! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
@@ -92,8 +92,8 @@ impl Rows {
             .iter()
             .filter(move |(storage_key, _)| live.has(storage_key));
         let changes = changes.map(|(storage_key, change)| match &change.row {
-            Some(row) => record(ROW, storage_key, Some(row)),
-            None => record(DELETION, storage_key, None),
+            Some(row) => encode_record(ROW, storage_key, Some(row)),
+            None => encode_record(DELETION, storage_key, None),
         });
         Ok((
             Box::new([listing].into_iter().chain(changes).map(Ok)),
@@ -123,7 +123,7 @@ impl Rows {
             ),
             false => (LISTING, postcard::to_stdvec(&listing)),
         };
-        record(
+        encode_record(
             tag,
             &encoded.expect("invariant: serializing to memory cannot fail"),
             None,
@@ -207,7 +207,8 @@ impl Rows {
             tree: Some(store.open(&listing.manifest, files)?),
             ..Self::new(Some(store))
         };
-        // If a merge was due when the rows were saved, the next flush triggers it.
+        // Count the files' excess size as freed, so that a merge that was due when the rows were saved becomes due
+        // again.
         let on_disk = files
             .iter()
             .map(|file| file.bytes)
@@ -229,14 +230,14 @@ impl Rows {
 
 impl PlainRows {
     fn chunk(&mut self, name: &str, table: &Table) -> Result<Vec<u8>, StoreError> {
-        let (mut chunk, (start, mut seen)) = match self.progress.take() {
+        let (mut chunk, (start, mut totals)) = match self.progress.take() {
             Some(progress) => (Vec::new(), progress),
             None => (
-                record(TABLE, name.as_bytes(), None),
+                encode_record(TABLE, name.as_bytes(), None),
                 (Bytes::new(), Table::new(table.id)),
             ),
         };
-        let (range, mut next, mut is_sound) = (
+        let (range, mut next, mut is_valid) = (
             Range {
                 start: &start,
                 ..Range::default()
@@ -249,13 +250,13 @@ impl PlainRows {
                 next = Some(Bytes::copy_from_slice(key));
                 return false;
             }
-            chunk.extend(record(ROW, key, Some(row)));
-            is_sound = seen.add(name, key, row).is_ok();
-            is_sound
+            chunk.extend(encode_record(ROW, key, Some(row)));
+            is_valid = totals.add(name, key, row).is_ok();
+            is_valid
         })?;
         match next {
-            Some(next) => self.progress = Some((next, seen)),
-            None if is_sound && seen == *table => self.rows.clear(name),
+            Some(next) => self.progress = Some((next, totals)),
+            None if is_valid && totals == *table => self.rows.clear(name),
             None => return Err(totals_mismatch(name)),
         }
         Ok(chunk)
@@ -273,7 +274,7 @@ impl Iterator for PlainRows {
     }
 }
 
-fn record(tag: u8, first: &[u8], row: Option<&Row>) -> Vec<u8> {
+fn encode_record(tag: u8, first: &[u8], row: Option<&Row>) -> Vec<u8> {
     let len = |bytes: &[u8]| (bytes.len() as u32).to_le_bytes();
     match row {
         Some(row) => [
@@ -309,19 +310,19 @@ impl Input<'_> {
             })
     }
 
-    fn number(&mut self) -> Result<u32, RowsError> {
+    fn read_u32(&mut self) -> Result<u32, RowsError> {
         let mut bytes = [0; 4];
         self.fill(&mut bytes).map(|()| u32::from_le_bytes(bytes))
     }
 
     fn bytes(&mut self, max_bytes: usize) -> Result<Vec<u8>, RowsError> {
-        let len = Some(self.number()? as usize).filter(|len| *len <= max_bytes);
+        let len = Some(self.read_u32()? as usize).filter(|len| *len <= max_bytes);
         let mut bytes =
             vec![0; len.ok_or(RowsError::Malformed("a name, key or value is too long"))?];
         self.fill(&mut bytes).map(|()| bytes)
     }
 
     fn row(&mut self) -> Result<Row, RowsError> {
-        Ok(Row::new(self.number()?, &self.bytes(MAX_VALUE_BYTES)?))
+        Ok(Row::new(self.read_u32()?, &self.bytes(MAX_VALUE_BYTES)?))
     }
 }

@@ -53,20 +53,20 @@ impl Gaps {
     }
 
     pub(super) fn containing(&self, storage_key: &[u8]) -> Option<&Gap> {
-        self.last_from(storage_key)
+        self.last_at_or_before(storage_key)
             .filter(|gap| storage_key < &gap.end[..])
     }
 
     pub(super) fn add(&mut self, mut gap: Gap) {
-        while let Some(met) = self
-            .last_from(&gap.end)
+        while let Some(overlapping) = self
+            .last_at_or_before(&gap.end)
             .filter(|other| other.end >= gap.start)
             .cloned()
         {
-            self.0.remove_mut(&met.start);
+            self.0.remove_mut(&overlapping.start);
             gap = Gap {
-                deleted: gap.deleted.max(met.deleted),
-                ..gap.join(met)
+                deleted: gap.deleted.max(overlapping.deleted),
+                ..gap.join(overlapping)
             };
         }
         self.evict();
@@ -110,7 +110,7 @@ impl Gaps {
     }
 
     /// Returns the last gap that starts at this storage key or before it.
-    fn last_from(&self, storage_key: &[u8]) -> Option<&Gap> {
+    fn last_at_or_before(&self, storage_key: &[u8]) -> Option<&Gap> {
         let mut before = self.0.range::<[u8], _>((Unbounded, Included(storage_key)));
         before.next_back().map(|(_, gap)| gap)
     }

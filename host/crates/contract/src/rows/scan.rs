@@ -46,16 +46,18 @@ impl Rows {
         );
         self.accesses += u64::from(self.tree.is_some());
         let is_reverse = range.is_reverse;
-        let (mut gaps, mut passed) = (self.gaps.clone(), None);
+        let (mut gaps, mut tombstone_run) = (self.gaps.clone(), None);
         let mut entries = self.entries(&start, &end, is_reverse);
         loop {
             let next = match entries.next().transpose()? {
                 Some((storage_key, Some(row))) => Some((storage_key, row)),
                 None => None,
                 Some((storage_key, None)) => {
+                    // This entry is a tombstone. Add it to the current run of tombstones, and seek past it if it lies
+                    // in a known gap (a range without rows).
                     let gap = gaps.containing(&storage_key);
-                    let here = gap.cloned().unwrap_or_else(|| Gap::at(storage_key));
-                    passed = Some(passed.into_iter().fold(here, Gap::join));
+                    let skipped = gap.cloned().unwrap_or_else(|| Gap::at(storage_key));
+                    tombstone_run = Some(tombstone_run.into_iter().fold(skipped, Gap::join));
                     match gap {
                         Some(gap) if is_reverse => entries = self.entries(&start, &gap.start, true),
                         Some(gap) => entries = self.entries(&gap.end, &end, false),
@@ -64,7 +66,7 @@ impl Rows {
                     continue;
                 }
             };
-            if let Some(gap) = passed
+            if let Some(gap) = tombstone_run
                 .take()
                 .filter(|gap| gap.deleted >= MIN_GAP_TOMBSTONES)
             {
@@ -109,7 +111,8 @@ impl Rows {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Looks for gaps around a sample of the deleted keys. Queries scan a copy, so the gaps that they find are lost.
+    /// For a sample of deleted keys, scans in both directions to record the surrounding tombstones as gaps. Queries
+    /// cannot do this themselves, because they scan a copy of the rows and their gaps are discarded with it.
     pub(super) fn look_for_gaps(&mut self, table: &str, key: &[u8]) -> Result<(), StoreError> {
         if !xxh3_64(key).is_multiple_of(MIN_GAP_TOMBSTONES) {
             return Ok(());
@@ -155,6 +158,7 @@ impl Rows {
                 (Some(_), None) => Ordering::Less,
                 (None, _) | (_, Some(Err(_))) => Ordering::Greater,
             };
+            // If the keys are equal, both iterators advance and the recent write wins.
             let old = order.is_ge().then(|| stored.next()).flatten();
             if order.is_le() {
                 return recent

@@ -153,7 +153,8 @@ impl Rows {
             return Ok(());
         }
         let dirty = Role::Dirty.of(table);
-        // Short-lived rows leave no mark, so the number of dirty keys is bounded even if no step runs.
+        // A deleted row that was never converted needs no dirty mark. This bounds the number of dirty keys even if the
+        // conversion is stalled.
         if !exists && self.get(&Role::Converted.of(table), key)?.is_none() {
             return self.remove(&dirty, key).map(drop);
         }

@@ -24,7 +24,8 @@ impl PartialEq for Position {
 impl Type {
     /// The names of a record's fields in the order of their declaration, as far as the schema shows it.
     pub fn declared_order(&self) -> Vec<&str> {
-        let mut names = Vec::from_iter(listed(&self.properties).map(|(name, _)| name.as_str()));
+        let mut names =
+            Vec::from_iter(in_listed_order(&self.properties).map(|(name, _)| name.as_str()));
         // Older nodes and SDKs sort `properties`, so fall back to `required`, which they keep in the declared order.
         if names.is_sorted() && !self.required.is_sorted() {
             let ranks: BTreeMap<_, _> = self.required.iter().map(String::as_str).zip(0..).collect();
@@ -34,14 +35,14 @@ impl Type {
     }
 }
 
-fn listed(properties: &Properties) -> impl Iterator<Item = (&String, &Type)> {
+fn in_listed_order(properties: &Properties) -> impl Iterator<Item = (&String, &Type)> {
     let mut fields = Vec::from_iter(properties);
     fields.sort_by_key(|(_, field)| field.position.0);
     fields.into_iter()
 }
 
 pub(super) fn serialize<S: Serializer>(properties: &Properties, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_map(listed(properties))
+    to.collect_map(in_listed_order(properties))
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Properties, D::Error> {

@@ -58,7 +58,7 @@ impl MethodKind {
 #[derive(Default)]
 struct Names {
     /// The assigned names, by title and then by notation.
-    given: BTreeMap<String, BTreeMap<String, String>>,
+    assigned: BTreeMap<String, BTreeMap<String, String>>,
     types: BTreeMap<String, Definition>,
 }
 
@@ -67,20 +67,21 @@ impl Names {
     fn of(&mut self, shape: &Type) -> String {
         let mut fields = BTreeMap::new();
         let notation = shape.notation(&mut |nested| self.of(nested), &mut fields);
-        let is_long = !(fields.is_empty() && shape.values.is_empty() && shape.any_of.is_empty());
+        let is_composite =
+            !(fields.is_empty() && shape.values.is_empty() && shape.any_of.is_empty());
         let Some(title) = shape
             .title
             .as_ref()
-            .filter(|title| is_long && !title.is_empty())
+            .filter(|title| is_composite && !title.is_empty())
         else {
             return notation;
         };
-        let namesakes = self.given.entry(title.clone()).or_default();
-        let next = match namesakes.len() {
+        let same_title = self.assigned.entry(title.clone()).or_default();
+        let next = match same_title.len() {
             0 => printable(title).into_owned(),
             count => format!("{}#{}", printable(title), count + 1),
         };
-        let name = namesakes.entry(notation.clone()).or_insert(next).clone();
+        let name = same_title.entry(notation.clone()).or_insert(next).clone();
         self.types
             .insert(name.clone(), Definition { notation, fields });
         name

@@ -1,4 +1,5 @@
-//! Parses a schema. Its `tables` count only together with a marker method, which makes older nodes reject the plugin.
+//! Parses a schema. The `tables` member is used only if the schema also has a marker method. Older nodes would ignore
+//! `tables`, but they do not know the marker's kind and therefore reject the plugin.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;

@@ -140,47 +140,60 @@ impl Type {
     /// # Errors
     /// Reports the first part of the value that does not match.
     pub fn check(&self, value: &Value) -> Result<(), Mismatch> {
-        let mut left = MAX_STEPS;
-        self.walk(value, &mut left).map_err(|miss| {
+        let mut remaining_steps = MAX_STEPS;
+        self.walk(value, &mut remaining_steps).map_err(|miss| {
             let shown = |value: &Value| value.to_string().chars().take(MAX_QUOTED_CHARS).collect();
             let mismatch = Mismatch {
                 path: String::new(),
                 found: miss.found.map_or_else(|| "missing".into(), shown),
                 wanted: format!("{}{}", miss.wanted, miss.wanted.bounds()),
             };
-            miss.steps.iter().fold(mismatch, |mismatch, step| mismatch.within(step))
+            miss.steps
+                .iter()
+                .fold(mismatch, |mismatch, step| mismatch.within(step))
         })
     }
 
-    fn walk<'a>(&'a self, value: &'a Value, left: &mut u32) -> Result<(), RawMismatch<'a>> {
+    fn walk<'a>(
+        &'a self,
+        value: &'a Value,
+        remaining_steps: &mut u32,
+    ) -> Result<(), RawMismatch<'a>> {
         let cost = 1 + self.values.len() + self.required.len();
-        *left = left.saturating_sub(u32::try_from(cost).unwrap_or(u32::MAX));
-        if *left == 0 {
+        *remaining_steps = remaining_steps.saturating_sub(u32::try_from(cost).unwrap_or(u32::MAX));
+        if *remaining_steps == 0 {
             return Ok(());
         }
         let fits = self.primitive.is_none_or(|primitive| primitive.has(value))
             && (self.values.is_empty() || self.values.contains(value))
             && self.is_within_bounds(value)
             && (self.any_of.is_empty()
-                || self.any_of.iter().any(|alternative| alternative.walk(value, left).is_ok()));
+                || self
+                    .any_of
+                    .iter()
+                    .any(|alternative| alternative.walk(value, remaining_steps).is_ok()));
         match value {
             _ if !fits => Err(self.miss(Some(value))),
             Value::Array(items) if ![0, items.len()].contains(&self.prefix_items.len()) => {
                 Err(self.miss(Some(value)))
             }
-            Value::Array(items) => self.walk_items(items, left),
-            Value::Object(fields) => self.walk_fields(fields, left),
+            Value::Array(items) => self.walk_items(items, remaining_steps),
+            Value::Object(fields) => self.walk_fields(fields, remaining_steps),
             _ => Ok(()),
         }
     }
 
-    fn walk_items<'a>(&'a self, items: &'a [Value], left: &mut u32) -> Result<(), RawMismatch<'a>> {
+    fn walk_items<'a>(
+        &'a self,
+        items: &'a [Value],
+        remaining_steps: &mut u32,
+    ) -> Result<(), RawMismatch<'a>> {
         let shapes = self
             .prefix_items
             .iter()
             .chain(self.items.as_deref().into_iter().cycle());
         for (at, (shape, item)) in shapes.zip(items).enumerate() {
-            let walked = shape.walk(item, left);
+            let walked = shape.walk(item, remaining_steps);
             walked.map_err(|miss| miss.within(format!("[{at}]")))?;
         }
         Ok(())
@@ -189,17 +202,22 @@ impl Type {
     fn walk_fields<'a>(
         &'a self,
         fields: &'a Map<String, Value>,
-        left: &mut u32,
+        remaining_steps: &mut u32,
     ) -> Result<(), RawMismatch<'a>> {
-        if let Some(name) = self.required.iter().find(|name| !fields.contains_key(*name)) {
+        if let Some(name) = self
+            .required
+            .iter()
+            .find(|name| !fields.contains_key(*name))
+        {
             let shape = self.properties.get(name).unwrap_or(self);
             return Err(shape.miss(None).within(name.clone()));
         }
-        *left = left.saturating_sub(u32::try_from(fields.len()).unwrap_or(u32::MAX));
+        *remaining_steps =
+            remaining_steps.saturating_sub(u32::try_from(fields.len()).unwrap_or(u32::MAX));
         for (name, field) in fields {
             let shape = self.properties.get(name);
             if let Some(shape) = shape.or(self.additional_properties.as_deref()) {
-                let walked = shape.walk(field, left);
+                let walked = shape.walk(field, remaining_steps);
                 walked.map_err(|miss| miss.within(name.clone()))?;
             }
         }
@@ -248,21 +266,24 @@ impl Primitive {
 }
 
 impl Type {
-    /// Formats the type, using `inner` to name nested types. A record's fields are also added to `fields`.
+    /// Formats the type, using `type_name` to name nested types. A record's fields are also added to `fields`.
     pub(super) fn notation(
         &self,
-        inner: &mut dyn FnMut(&Self) -> String,
+        type_name: &mut dyn FnMut(&Self) -> String,
         fields: &mut BTreeMap<String, String>,
     ) -> String {
-        fn joined<T: ToString>(all: impl IntoIterator<Item = T>, by: &str) -> String {
+        fn joined<T: ToString>(all: impl IntoIterator<Item = T>, separator: &str) -> String {
             let all: Vec<_> = all.into_iter().map(|item| item.to_string()).collect();
-            all.join(by)
+            all.join(separator)
         }
         let text = match (self.primitive, &self.items, &self.additional_properties) {
             _ if !self.values.is_empty() => joined(&self.values, " | "),
-            _ if !self.any_of.is_empty() => joined(self.any_of.iter().map(inner), " | "),
+            _ if !self.any_of.is_empty() => joined(self.any_of.iter().map(type_name), " | "),
             _ if !self.prefix_items.is_empty() => {
-                format!("[{}]", joined(self.prefix_items.iter().map(inner), ", "))
+                format!(
+                    "[{}]",
+                    joined(self.prefix_items.iter().map(type_name), ", ")
+                )
             }
             _ if !self.properties.is_empty() => {
                 for (name, shape) in &self.properties {
@@ -271,13 +292,13 @@ impl Type {
                     } else {
                         "?"
                     };
-                    let field = format!("{}{mark}: {}", printable(name), inner(shape));
+                    let field = format!("{}{mark}: {}", printable(name), type_name(shape));
                     fields.insert(name.clone(), field);
                 }
                 format!("{{{}}}", joined(fields.values(), ", "))
             }
-            (_, Some(item), _) => format!("list<{}>", inner(item)),
-            (.., Some(value)) => format!("map<{}>", inner(value)),
+            (_, Some(item), _) => format!("list<{}>", type_name(item)),
+            (.., Some(value)) => format!("map<{}>", type_name(value)),
             (Some(primitive), ..) => format!("{primitive:?}").to_lowercase(),
             (None, ..) => "any".into(),
         };

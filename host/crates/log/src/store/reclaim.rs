@@ -52,11 +52,12 @@ impl Store {
 
     /// Reclaims disk space if at least `min_bytes` bytes can be freed, and returns whether that was the case.
     fn reclaim_space(&mut self, min_bytes: u64) -> Result<bool, LogError> {
-        let room = (self.shared.space.free() / 2).min(MAX_REWRITTEN_BYTES);
-        let Some(rebase) =
-            self.collector
-                .select_groups_to_rewrite(&self.shared.index(), room, min_bytes)
-        else {
+        let max_rewrite_bytes = (self.shared.space.free() / 2).min(MAX_REWRITTEN_BYTES);
+        let Some(rebase) = self.collector.select_groups_to_rewrite(
+            &self.shared.index(),
+            max_rewrite_bytes,
+            min_bytes,
+        ) else {
             return Ok(false);
         };
         self.shared.space.drop_ballast()?;
@@ -77,8 +78,8 @@ impl Store {
     pub(super) fn delete_dead_rows(&mut self) -> Result<(), LogError> {
         self.write_anchor()?;
         let index = self.shared.index();
-        let pins = index.oldest_commits().map(|(commit, _)| commit);
-        let cut = pins.fold(self.anchor.synced().commit, u64::min);
+        let oldest_live_commits = index.oldest_commits().map(|(commit, _)| commit);
+        let cutoff = oldest_live_commits.fold(self.anchor.synced().commit, u64::min);
         // A new row must record the table's new lowest key. Repeating a hard state has no other effect.
         let repeated = index.replicas.iter().next().map(|(group, replica)| Write {
             group: *group,
@@ -90,7 +91,7 @@ impl Store {
         });
         drop(index);
         let plan = Plan {
-            delete_below: self.collector.first().map(|first| first.max(cut)),
+            delete_below: self.collector.first().map(|first| first.max(cutoff)),
             rebase: Vec::new(),
         };
         self.commit_as(repeated.as_slice(), &plan)

@@ -73,8 +73,10 @@ impl<'a> Conversion<'a> {
         Some((table, field.unwrap_or_default().1.to_owned()))
     }
 
-    /// Returns the path of a random or time-dependent field, if only such fields and the `new_fields` of the state
-    /// distinguish the `converted` state from the `expected` one.
+    /// Checks whether randomness and time explain why `converted` differs from `expected`, ignoring `new_fields`.
+    ///
+    /// Repeats the conversion with other seeds and times. If every differing field varies between those runs, returns
+    /// the path of the first such field.
     pub(super) fn varying_field(
         &self,
         converted: &State,

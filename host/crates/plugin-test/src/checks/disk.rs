@@ -22,15 +22,15 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
 fn compare(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     let mut pair = [lab.begin()?, lab.begin()?];
     let (mut done, mut flushes) = (0, 0);
-    for place in places(history, MAX_FLUSHES) {
-        let flaw = match lockstep::run(&mut pair, &history.events[done..place], NAMES)? {
-            None => flush(lab, &mut pair, &history.after(place))?,
+    for position in places(history, MAX_FLUSHES) {
+        let flaw = match lockstep::run(&mut pair, &history.events[done..position], NAMES)? {
+            None => flush(lab, &mut pair, &history.after(position))?,
             flaw => flaw,
         };
         if let Some(flaw) = flaw {
             return Ok(Finding::Flawed(vec![flaw]));
         }
-        (done, flushes) = (place, flushes + 1);
+        (done, flushes) = (position, flushes + 1);
     }
     // An export reads every row and verifies each table's checksum.
     for chunk in pair[1].snapshot(&history.after(done))?.rows().plain() {

@@ -25,11 +25,11 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     let commands: Vec<&Event> = commands.collect();
     for size in SIZES {
         let groups = groups(&commands, size);
-        let alone = run(lab, &groups, true, 0)?;
+        let unbatched = run(lab, &groups, true, 0)?;
         // Batching changes the random numbers, so use a second seed to identify the outcomes that may differ.
-        let chance = run(lab, &groups, true, 1)?;
-        let together = match run(lab, &groups, false, 0) {
-            Ok(together) => together,
+        let reseeded = run(lab, &groups, true, 1)?;
+        let batched = match run(lab, &groups, false, 0) {
+            Ok(batched) => batched,
             Err(fault) => {
                 let detail = plugin_error(fault)?;
                 return Ok(Finding::Flawed(vec![Flaw {
@@ -40,11 +40,12 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
                 }]));
             }
         };
-        for (place, event) in commands.iter().enumerate() {
-            if alone[place] == together[place] || alone[place] != chance[place] {
+        for (position, event) in commands.iter().enumerate() {
+            if unbatched[position] == batched[position] || unbatched[position] != reseeded[position]
+            {
                 continue;
             }
-            let (first, second) = alone[place].format_difference(&together[place]);
+            let (first, second) = unbatched[position].format_difference(&batched[position]);
             return Ok(Finding::Flawed(vec![Flaw {
                 rule: Rule::Group,
                 call: Some(event.call.clone()),
@@ -74,7 +75,12 @@ fn groups<'a>(calls: &'a [&'a Event], size: usize) -> Vec<&'a [&'a Event]> {
     moments.flat_map(|moment| moment.chunks(size)).collect()
 }
 
-fn run(lab: &Lab, groups: &[&[&Event]], alone: bool, variant: u8) -> Result<Vec<Answer>, Fault> {
+fn run(
+    lab: &Lab,
+    groups: &[&[&Event]],
+    unbatched: bool,
+    variant: u8,
+) -> Result<Vec<Answer>, Fault> {
     let mut subject = lab.begin()?;
     // Ids and tickets depend on the log entry, so the variables of the first run cannot be reused.
     let (mut replies, mut kept) = (Vec::new(), Kept::default());
@@ -90,7 +96,7 @@ fn run(lab: &Lab, groups: &[&[&Event]], alone: bool, variant: u8) -> Result<Vec<
             replies.push(subject.settle(&at, receipt)?);
         } else if !group[0].is_command() {
             replies.push(subject.query(&at, commands[0])?);
-        } else if alone {
+        } else if unbatched {
             for command in commands {
                 replies.extend(subject.apply_group(&at, &caller, &[command])?);
             }

@@ -15,7 +15,7 @@ use crate::typed;
 const MAX_GENERATED: usize = 400;
 
 /// Inputs that programs often mishandle.
-const ODD: &[&[u8]] = &[
+const UNUSUAL_INPUTS: &[&[u8]] = &[
     b"",
     b" ",
     b"\0",
@@ -61,7 +61,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         return Ok(Finding::Skipped("there is no snapshot to compare"));
     };
     let (mut flaws, mut tried): (Vec<Flaw>, usize) = (Vec::new(), 0);
-    for call in inputs(history).chain(of_methods(lab.schema(), history)) {
+    for call in inputs(history).chain(method_inputs(lab.schema(), history)) {
         let seconds = history.events.last().map_or(0, |last| last.seconds);
         let event = Event::new(call, at.index + 1, seconds);
         tried += 1;
@@ -71,9 +71,9 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         let flaw = match saved {
             Ok((answer, now)) => {
                 let before = std::mem::replace(&mut state, now);
-                let broken = answer.unchanged_rule.filter(|_| before != state);
+                let violated_rule = answer.unchanged_rule.filter(|_| before != state);
                 of_timer(&answer, call.clone())
-                    .or_else(|| broken.map(|rule| write_flaw(rule, call, &before, &state)))
+                    .or_else(|| violated_rule.map(|rule| write_flaw(rule, call, &before, &state)))
             }
             Err(fault) => {
                 subject = history.replay(lab, count, 0)?;
@@ -108,7 +108,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
 fn inputs(history: &History) -> impl Iterator<Item = Call> {
     let deep = ["[".repeat(DEPTH), "{\"a\":".repeat(DEPTH)];
     let long = "a".repeat(64 << 10);
-    let odd = ODD.iter().map(|text| text.to_vec());
+    let odd = UNUSUAL_INPUTS.iter().map(|text| text.to_vec());
     let large = deep.into_iter().chain([long]).map(String::into_bytes);
     let fixed = odd.chain(large).flat_map(|text| {
         [Kind::Command, Kind::Query].map(|kind| Call::generated(kind, text.clone()))
@@ -116,7 +116,7 @@ fn inputs(history: &History) -> impl Iterator<Item = Call> {
     let mut seen = std::collections::BTreeSet::new();
     let generated: Vec<Call> = calls(history)
         .flat_map(|call| {
-            let texts = altered(&call.text).into_iter();
+            let texts = mutations(&call.text).into_iter();
             texts.map(|text| Call::generated(call.kind, text))
         })
         .filter(|call| seen.insert((call.kind, call.text.clone())))
@@ -132,7 +132,7 @@ fn calls(history: &History) -> impl Iterator<Item = &Call> {
 }
 
 /// Generates unusual calls to each method, based on its first call in the script or on sample arguments.
-fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
+fn method_inputs(schema: Option<&Schema>, history: &History) -> Vec<Call> {
     let methods = schema.into_iter().flat_map(Schema::public);
     let generated = methods.flat_map(|method| {
         let kind = match method.kind {
@@ -142,12 +142,10 @@ fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
         let name = &method.name;
         let own = calls(history).filter(|call| method_of(&call.text) == name.as_bytes());
         let mut given = own.map(|call| serde_json::from_slice(&call.text[name.len()..]));
-        let made_up = typed::arguments(method);
-        let given = given
-            .find_map(Result::ok)
-            .unwrap_or_else(|| made_up.clone());
+        let sample = typed::arguments(method);
+        let given = given.find_map(Result::ok).unwrap_or_else(|| sample.clone());
         let bare = NO_ARGUMENTS.map(str::to_owned).into_iter();
-        let bare = bare.chain([format!(" {}", Value::Object(made_up))]);
+        let bare = bare.chain([format!(" {}", Value::Object(sample))]);
         let texts = bare.chain(with_odd_arguments(&given));
         texts.map(move |rest| Call::generated(kind, format!("{name}{rest}")))
     });
@@ -158,9 +156,9 @@ fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
 fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
     let values = ARGUMENTS.iter().filter_map(|text| text.parse().ok());
     // Machines often build topics from arguments, and these strings are invalid in a topic.
-    let no_topics = ["a\nb".to_owned(), "\u{e9}".repeat(MAX_TOPIC_BYTES / 2 + 1)];
+    let invalid_topics = ["a\nb".to_owned(), "\u{e9}".repeat(MAX_TOPIC_BYTES / 2 + 1)];
     let mut all = Vec::new();
-    for value in values.chain(no_topics.map(Value::String)) {
+    for value in values.chain(invalid_topics.map(Value::String)) {
         for name in given.keys() {
             let mut arguments = given.clone();
             arguments.insert(name.clone(), value.clone());
@@ -171,7 +169,7 @@ fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
 }
 
 /// Returns variants of an input that are truncated or have their first number replaced.
-fn altered(text: &[u8]) -> Vec<Vec<u8>> {
+fn mutations(text: &[u8]) -> Vec<Vec<u8>> {
     let mut all = vec![text[..text.len() / 2].to_vec()];
     if let Some((_, cut)) = text.split_last() {
         all.push(cut.to_vec());
@@ -198,14 +196,14 @@ mod tests {
 
     #[test]
     fn inputs_are_altered_where_programs_trip() {
-        let all = altered(b"put 12 34");
+        let all = mutations(b"put 12 34");
         let texts: Vec<&str> = all
             .iter()
             .filter_map(|bytes| std::str::from_utf8(bytes).ok())
             .collect();
         assert_eq!(texts[..3], ["put ", "put 12 3", "put 12"]);
         assert!(texts.contains(&"put -1 34"), "{texts:?}");
-        assert_eq!(altered(b""), [b""]);
+        assert_eq!(mutations(b""), [b""]);
     }
 
     #[test]

@@ -21,9 +21,9 @@ const MAX_CASES: usize = 32;
 struct Case {
     sent: Sent,
     /// The first and last positions in the history at which the message is unanswered.
-    places: [usize; 2],
+    positions: [usize; 2],
     /// For each outcome, the script's first answer to this kind of message, and whether the callback succeeded.
-    given: [Option<(MessageAnswer, bool)>; MessageOutcome::ALL.len()],
+    scripted: [Option<(MessageAnswer, bool)>; MessageOutcome::ALL.len()],
 }
 
 pub(super) fn is_needed(history: &History) -> bool {
@@ -67,7 +67,7 @@ fn kind(sent: &Sent) -> Option<(&str, [&[u8]; 2], bool)> {
 
 fn cases(lab: &Lab, history: &History) -> Result<Vec<Case>, Fault> {
     let (mut subject, mut cases) = (lab.begin()?, Vec::<Case>::new());
-    for (place, (event, answer)) in history.events.iter().zip(&history.answers).enumerate() {
+    for (position, (event, answer)) in history.events.iter().zip(&history.answers).enumerate() {
         let outbox = &subject.pending().outbox;
         if let Some(receipt) = &event.receipt
             && let Some(sent) = outbox.oldest(&receipt.link)
@@ -75,11 +75,11 @@ fn cases(lab: &Lab, history: &History) -> Result<Vec<Case>, Fault> {
                 .iter_mut()
                 .find(|case| kind(&case.sent) == kind(&sent))
         {
-            let is_taken = answer.is_ok() && answer.timer_flaw.is_none();
-            case.given[receipt.answer.outcome as usize]
-                .get_or_insert_with(|| (receipt.answer.clone(), is_taken));
+            let callback_succeeded = answer.is_ok() && answer.timer_flaw.is_none();
+            case.scripted[receipt.answer.outcome as usize]
+                .get_or_insert_with(|| (receipt.answer.clone(), callback_succeeded));
             if sent.number == case.sent.number {
-                case.places[1] = place;
+                case.positions[1] = position;
             }
         }
         let before = outbox.sent();
@@ -89,8 +89,8 @@ fn cases(lab: &Lab, history: &History) -> Result<Vec<Case>, Fault> {
             if is_new && sent.callback().is_some() && cases.len() < MAX_CASES {
                 cases.push(Case {
                     sent,
-                    places: [place + 1, history.events.len()],
-                    given: Default::default(),
+                    positions: [position + 1, history.events.len()],
+                    scripted: Default::default(),
                 });
             }
         }
@@ -100,8 +100,8 @@ fn cases(lab: &Lab, history: &History) -> Result<Vec<Case>, Fault> {
 
 impl Case {
     fn first_flaw(&self, lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
-        for place in BTreeSet::from(self.places) {
-            let (mut subject, at) = (history.replay(lab, place, 0)?, history.after(place));
+        for position in BTreeSet::from(self.positions) {
+            let (mut subject, at) = (history.replay(lab, position, 0)?, history.after(position));
             let state = subject.snapshot(&at)?;
             let next = Environment {
                 index: at.index + 1,
@@ -111,26 +111,26 @@ impl Case {
                 .into_iter()
                 .filter_map(|outcome| self.answer(outcome))
             {
-                let mut twin = lab.restore(&state, subject.pending(), &at)?;
-                let why = match twin.answer(&next, self.sent.clone(), &answer) {
-                    Ok(taken) => match taken.timer_flaw {
+                let mut restored = lab.restore(&state, subject.pending(), &at)?;
+                let why = match restored.answer(&next, self.sent.clone(), &answer) {
+                    Ok(result) => match result.timer_flaw {
                         Some(flaw) => flaw.detail.unwrap_or_default(),
-                        None if taken.is_ok() => continue,
-                        None => format!("{} {}", taken.reply().0, excerpt(taken.reply().1)),
+                        None if result.is_ok() => continue,
+                        None => format!("{} {}", result.reply().0, excerpt(result.reply().1)),
                     },
                     Err(fault) => plugin_error(fault)?,
                 };
-                let (outcome, after) = (answer.outcome, &history.events[place - 1].call);
+                let (outcome, after) = (answer.outcome, &history.events[position - 1].call);
                 let mut detail = format!(
                     "The call's message was answered `{}` after {after}.\n{}",
                     outcome.name(),
                     why.trim_end()
                 );
-                if outcome == MessageOutcome::Ok && self.given[outcome as usize].is_none() {
+                if outcome == MessageOutcome::Ok && self.scripted[outcome as usize].is_none() {
                     detail += "\nThat answer was empty. To test with a realistic result or body, answer such a \
                          message in the script.";
                 }
-                let call = Some(history.events[self.places[0] - 1].call.clone());
+                let call = Some(history.events[self.positions[0] - 1].call.clone());
                 return Ok(Some(Flaw {
                     call,
                     ..Flaw::of(Rule::Callback, detail)
@@ -143,10 +143,14 @@ impl Case {
     /// Returns an answer with the given outcome, preferring the script's own because its content is realistic. Returns
     /// `None` if the callback has already failed on the script's answer.
     fn answer(&self, outcome: MessageOutcome) -> Option<MessageAnswer> {
-        if let Some((answer, is_taken)) = &self.given[outcome as usize] {
-            return is_taken.then(|| answer.clone());
+        if let Some((answer, callback_succeeded)) = &self.scripted[outcome as usize] {
+            return callback_succeeded.then(|| answer.clone());
         }
-        let is_hook = self.given.iter().flatten().any(|given| given.0.status != 0);
+        let is_hook = self
+            .scripted
+            .iter()
+            .flatten()
+            .any(|scripted| scripted.0.status != 0);
         Some(match outcome {
             MessageOutcome::Ok if is_hook => response(200, Vec::new()),
             MessageOutcome::Refused if is_hook => response(400, Vec::new()),

@@ -151,7 +151,9 @@ impl<'a> ScriptRunner<'a> {
                         variable: step.variable.clone(),
                         ..self.event(call(kind, &text))
                     },
-                    Err(error) => return Ok(self.unsent(step, as_written(step, request), error)),
+                    Err(error) => {
+                        return Ok(self.handle_call_error(step, as_written(step, request), error));
+                    }
                 }
             }
             Action::Fill(count, template) => {
@@ -164,7 +166,7 @@ impl<'a> ScriptRunner<'a> {
                     },
                     Err(error) => {
                         let call = call(Kind::Command, template.as_bytes());
-                        return Ok(self.unsent(step, call, error));
+                        return Ok(self.handle_call_error(step, call, error));
                     }
                 }
             }
@@ -189,13 +191,13 @@ impl<'a> ScriptRunner<'a> {
             _ => self.run(event)?,
         };
         if call.kind == Kind::Wait {
-            self.wait_elsewhere(&call, answer.is_some())?;
+            self.wait_on_other_machines(&call, answer.is_some())?;
         }
         Ok(answer.is_some_and(|answer| self.check_outcome(step, call, &answer)))
     }
 
     /// Applies a `wait` to the other machines, which share the clock. If the `wait` failed, resets the clock instead.
-    fn wait_elsewhere(&mut self, call: &Call, has_passed: bool) -> Result<(), Fault> {
+    fn wait_on_other_machines(&mut self, call: &Call, has_passed: bool) -> Result<(), Fault> {
         if !has_passed {
             let last = self.machine().history.events.last();
             self.seconds = last.map_or(0, |last| last.seconds);
@@ -212,7 +214,7 @@ impl<'a> ScriptRunner<'a> {
 
     /// Handles a call that cannot be sent. A schema mismatch counts as a refusal, and any other error is a script
     /// error.
-    fn unsent(&mut self, step: &Step, call: Call, error: CallError) -> bool {
+    fn handle_call_error(&mut self, step: &Step, call: Call, error: CallError) -> bool {
         match error {
             CallError::Unfit(why) => {
                 self.check_outcome(step, call, &Ending::BadCall(why.to_string().into()).into())
@@ -237,7 +239,7 @@ impl<'a> ScriptRunner<'a> {
             let lines = lines.as_ref()?.iter();
             let lines = lines.map(|line| line.with(&self.kept, schema.is_some()));
             match lines.collect::<Result<Vec<_>, _>>() {
-                Ok(lines) => other_effects(mark, &lines, answer, call.clone()),
+                Ok(lines) => compare_effects(mark, &lines, answer, call.clone()),
                 Err(error) => Some(script_flaw(&error, call.clone())),
             }
         };
@@ -275,7 +277,9 @@ impl<'a> ScriptRunner<'a> {
 
     fn expect(&mut self, step: &Step, answer: &Answer, call: Call) {
         let Some(expected) = &step.expected else {
-            return self.flaws.extend(unexpected(step, answer, call));
+            return self
+                .flaws
+                .extend(check_without_expectation(step, answer, call));
         };
         let expected = match expected.with(&self.kept, self.machine().lab.schema().is_some()) {
             Ok(expected) => expected,
@@ -307,12 +311,12 @@ impl<'a> ScriptRunner<'a> {
         match self.machines[self.on].subject.snapshot(&at) {
             Ok(state) => {
                 let answer = Ending::Ok(state.bytes.clone().into()).into();
-                self.expect(step, &answer, saving(step.line));
+                self.expect(step, &answer, snapshot_call(step.line));
                 Ok(Some(state))
             }
             Err(fault) => {
                 self.flaws
-                    .push(snapshot_flaw(fault, Some(saving(step.line)))?);
+                    .push(snapshot_flaw(fault, Some(snapshot_call(step.line)))?);
                 self.machines[self.on].recover()?;
                 Ok(None)
             }
@@ -334,7 +338,7 @@ impl<'a> ScriptRunner<'a> {
             }
             Err(fault) => {
                 self.flaws
-                    .push(restore_flaw(fault, Some(saving(step.line)))?);
+                    .push(restore_flaw(fault, Some(snapshot_call(step.line)))?);
                 Ok(())
             }
         }
@@ -359,7 +363,7 @@ fn script_flaw(error: &impl Display, call: Call) -> Flaw {
 
 /// Checks a step that has no expectation. Reports an invalid call, which tests nothing, a failed callback, and a
 /// variable assignment that has no result.
-fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
+fn check_without_expectation(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
     let (mark, text) = answer.reply();
     // A client can handle a refused command, but nothing handles a refused callback.
     if call.kind == Kind::Answer {
@@ -385,7 +389,7 @@ fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
 }
 
 /// Returns a flaw if the step's events (`~`) or messages (`>`) differ from `expected`.
-fn other_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
+fn compare_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
     let (rule, what, found) = match mark {
         '~' => (Rule::Events, "event", Vec::from_iter(answer.events())),
         _ => (Rule::Sends, "message", Vec::from_iter(answer.sends())),
@@ -418,7 +422,7 @@ pub(super) fn of_timer(answer: &Answer, call: Call) -> Option<Flaw> {
     Some(Flaw { call, ..*flaw })
 }
 
-fn saving(line: usize) -> Call {
+fn snapshot_call(line: usize) -> Call {
     Call {
         line: Some(line),
         ..Call::generated(Kind::Query, "snapshot")

@@ -36,7 +36,7 @@ const LEAK_ROUNDS: u64 = 3;
 const LEAK_FUEL: u64 = 4_000_000_000;
 
 /// The batch size in the leak check.
-const GROUP: usize = 64;
+const BATCH_SIZE: usize = 64;
 
 /// The maximum number of timers that fire after each batch.
 const GROUP_TIMERS: usize = 4;
@@ -52,7 +52,7 @@ const LEAK_BYTES: u64 = 4 << 20;
 
 pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Finding, Fault> {
     let mut flaws = Vec::new();
-    flaws.extend(leak(lab, history)?);
+    flaws.extend(find_leak(lab, history)?);
     let fills = Vec::from_iter(
         history
             .events
@@ -130,7 +130,7 @@ impl GrowthTest<'_> {
                     return Ok(of_timer(&answer, generated(text)));
                 }
                 Ok(_) => {}
-                Err(fault) => return self.reached(fault, text).map(Some),
+                Err(fault) => return self.command_flaw(fault, text).map(Some),
             }
             let used = self.subject.fuel_used() - before;
             if number <= fill.count + SAMPLE {
@@ -159,7 +159,7 @@ impl GrowthTest<'_> {
         Ok(None)
     }
 
-    fn reached(&self, fault: Fault, text: Vec<u8>) -> Result<Flaw, Fault> {
+    fn command_flaw(&self, fault: Fault, text: Vec<u8>) -> Result<Flaw, Fault> {
         let rule = match rule_of(&fault, Rule::Trap) {
             Rule::Dear => Rule::Limit,
             rule => rule,
@@ -231,7 +231,7 @@ fn generated(text: Vec<u8>) -> Call {
 }
 
 /// Repeats the script's commands and answers, and reports memory growth that the size of the state does not explain.
-fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
+fn find_leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
     let commands = history.events.iter().filter(|event| event.is_command());
     // Pair each command with its number of rollbacks.
     let mut commands: Vec<_> = commands.map(|event| (&event.call.text[..], 0)).collect();
@@ -239,19 +239,23 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
         return Ok(None);
     }
     let mut subject = lab.begin()?;
-    let size = if subject.is_called_singly() { 1 } else { GROUP };
+    let size = if subject.is_called_singly() {
+        1
+    } else {
+        BATCH_SIZE
+    };
     // Advance the clock by the script's duration for each batch, so that timers fire.
     let last = history.events.last().filter(|_| lab.schema().is_some());
     let span = last.map_or(0, |last| last.seconds.min(MAX_GROUP_SECONDS));
     let (mut at, mut next, mut seconds) = (history.after(0), 0, 0);
     // A garbage-collected heap may grow at first and then stabilize, whereas a leak grows in every round.
     let (mut memory, mut state) = (subject.memory_bytes(), 0);
-    let mut taken = Vec::new();
+    let mut growth_per_round = Vec::new();
     let receipts = history
         .events
         .iter()
         .filter_map(|event| event.receipt.as_ref());
-    let (mut receipts, mut untaken) = (Vec::from_iter(receipts).into_iter().cycle(), 0);
+    let (mut receipts, mut failed_callbacks) = (Vec::from_iter(receipts).into_iter().cycle(), 0);
     for round in 1..=LEAK_ROUNDS {
         while subject.fuel_used() < round * LEAK_FUEL {
             let places = (next..next + size).map(|place| place % commands.len());
@@ -264,13 +268,13 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
                 commands[place].1 += u32::from(answer.undone);
             }
             for receipt in receipts.by_ref().take(size) {
-                if untaken == MAX_UNDONE {
+                if failed_callbacks == MAX_UNDONE {
                     break;
                 }
                 let Ok(answer) = subject.settle(&at, receipt) else {
                     return Ok(None);
                 };
-                untaken += u32::from(!answer.is_ok() || answer.timer_flaw.is_some());
+                failed_callbacks += u32::from(!answer.is_ok() || answer.timer_flaw.is_some());
             }
             commands.retain(|(_, undone)| *undone < MAX_UNDONE);
             (next, seconds) = (next + size, seconds + span);
@@ -285,12 +289,13 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
         let Ok(State { bytes: saved, .. }) = subject.snapshot(&at) else {
             return Ok(None);
         };
+        // Allow eight bytes of memory for each byte by which the saved state grew.
         let explained = 8 * (saved.len() as u64).saturating_sub(state);
-        let more = subject.memory_bytes().saturating_sub(memory + explained);
-        if more <= LEAK_BYTES {
+        let unexplained = subject.memory_bytes().saturating_sub(memory + explained);
+        if unexplained <= LEAK_BYTES {
             return Ok(None);
         }
-        taken.push(format!("{} MiB", more >> 20));
+        growth_per_round.push(format!("{} MiB", unexplained >> 20));
         (memory, state) = (subject.memory_bytes(), saved.len() as u64);
     }
     Ok(Some(Flaw {
@@ -299,7 +304,7 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
         values: None,
         detail: Some(format!(
             "Repeating the script's commands increased memory usage by {}.",
-            taken.join(", then ")
+            growth_per_round.join(", then ")
         )),
     }))
 }

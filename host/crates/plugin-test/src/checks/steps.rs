@@ -24,7 +24,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
         history,
         last_state: history.last_state(lab)?,
         calls: 0,
-        ordered: true,
+        round_trips: true,
         restores: Vec::new(),
         writes: Vec::new(),
     };
@@ -38,8 +38,8 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
         }
     };
     let mut restored = 0;
-    for place in places(history, MAX_RESTORES) {
-        for event in &history.events[done..place] {
+    for position in places(history, MAX_RESTORES) {
+        for event in &history.events[done..position] {
             let answer = event.run(&mut subject, 0)?;
             let after = subject.snapshot(&event.at(0));
             let after = match after {
@@ -51,7 +51,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
                 }
             };
             if let Some(rule) = answer.unchanged_rule
-                && walk.ordered
+                && walk.round_trips
                 && after != state
                 && walk.writes.len() < MAX_FLAWS
             {
@@ -60,10 +60,10 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
             }
             state = after;
         }
-        done = place;
+        done = position;
         restored += 1;
         if walk.restores.len() < MAX_FLAWS && walk.calls < MAX_CALLS {
-            walk.restore(place, &state, subject.pending())?;
+            walk.restore(position, &state, subject.pending())?;
         }
     }
     // Consecutive violations of one rule usually have the same cause.
@@ -84,26 +84,28 @@ struct Walk<'a> {
     last_state: Option<State>,
     calls: usize,
     /// Whether snapshots have round-tripped byte for byte so far, so that comparing their bytes is meaningful.
-    ordered: bool,
+    round_trips: bool,
     restores: Vec<Flaw>,
     writes: Vec<Flaw>,
 }
 
 impl Walk<'_> {
-    fn restore(&mut self, place: usize, state: &State, pending: &Pending) -> Result<(), Fault> {
-        let at = self.history.after(place);
-        let mut twin = match self.lab.restore(state, pending, &at) {
-            Ok(twin) => twin,
+    fn restore(&mut self, position: usize, state: &State, pending: &Pending) -> Result<(), Fault> {
+        let at = self.history.after(position);
+        let mut restored_subject = match self.lab.restore(state, pending, &at) {
+            Ok(restored_subject) => restored_subject,
             Err(fault) => {
-                let call = place.checked_sub(1).map(|last| &self.history.events[last]);
+                let call = position
+                    .checked_sub(1)
+                    .map(|last| &self.history.events[last]);
                 let call = call.map(|event| event.call.clone());
                 self.restores.push(restore_flaw(fault, call)?);
                 return Ok(());
             }
         };
-        let again = twin.snapshot(&at)?;
-        if again != *state && self.ordered {
-            self.ordered = false;
+        let again = restored_subject.snapshot(&at)?;
+        if again != *state && self.round_trips {
+            self.round_trips = false;
             self.restores.push(Flaw {
                 rule: match is_state_reordered(state, &again)? {
                     true => Rule::SnapshotOrder,
@@ -115,19 +117,22 @@ impl Walk<'_> {
                     &again,
                     ("written", "restored, and written again"),
                 )),
-                detail: Some(self.since(place)),
+                detail: Some(self.since(position)),
             });
         }
         let count = self.history.events.len();
-        self.calls += count - place;
-        match self.history.compare(&mut twin, place..count, PartialEq::eq) {
+        self.calls += count - position;
+        match self
+            .history
+            .compare(&mut restored_subject, position..count, PartialEq::eq)
+        {
             // If the snapshot did not round-trip, that flaw already explains any different outcomes.
-            Ok(Some(difference)) if self.ordered => {
-                self.restores.push(self.answered(place, difference));
+            Ok(Some(difference)) if self.round_trips => {
+                self.restores.push(self.answered(position, difference));
             }
-            Ok(None) if self.ordered && self.last_state.is_some() => {
-                if twin.snapshot(&self.history.after(count)).ok() != self.last_state {
-                    self.restores.extend(self.drifted(place, state)?);
+            Ok(None) if self.round_trips && self.last_state.is_some() => {
+                if restored_subject.snapshot(&self.history.after(count)).ok() != self.last_state {
+                    self.restores.extend(self.drifted(position, state)?);
                 }
             }
             Ok(_) => {}
@@ -144,14 +149,14 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Finds the first call after which an instance restored at `place` has a different state from the original.
-    fn drifted(&self, place: usize, state: &State) -> Result<Option<Flaw>, Fault> {
-        let mut subject = self.history.replay(self.lab, place, 0)?;
-        let mut twin = self
-            .lab
-            .restore(state, subject.pending(), &self.history.after(place))?;
-        for event in &self.history.events[place..] {
-            let after = [&mut subject, &mut twin].map(|machine| {
+    /// Finds the first call after which an instance restored at `position` has a different state from the original.
+    fn drifted(&self, position: usize, state: &State) -> Result<Option<Flaw>, Fault> {
+        let mut subject = self.history.replay(self.lab, position, 0)?;
+        let mut restored_subject =
+            self.lab
+                .restore(state, subject.pending(), &self.history.after(position))?;
+        for event in &self.history.events[position..] {
+            let after = [&mut subject, &mut restored_subject].map(|machine| {
                 event.run(machine, 0)?;
                 machine.snapshot(&event.at(0))
             });
@@ -171,7 +176,7 @@ impl Walk<'_> {
                         &found,
                         ("never stopped", "restored"),
                     )),
-                    detail: Some(self.since(place)),
+                    detail: Some(self.since(position)),
                 }));
             }
         }

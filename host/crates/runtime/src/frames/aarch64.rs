@@ -83,13 +83,13 @@ pub(super) fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> 
 
 /// Returns a function's peak stack use before its first jump, call or return.
 pub(super) fn native_frame(code: &[u8]) -> u64 {
-    let (mut x16, mut taken, mut most) = (0, 0_i64, 0);
+    let (mut x16, mut allocated, mut peak) = (0, 0_i64, 0);
     for word in words(code).take_while(|word| !word.is_control_transfer()) {
         x16 = word.x16(x16);
-        taken = taken.saturating_add(word.allocated_bytes(x16));
-        most = taken.max(most);
+        allocated = allocated.saturating_add(word.allocated_bytes(x16));
+        peak = allocated.max(peak);
     }
-    most.cast_unsigned()
+    peak.cast_unsigned()
 }
 
 #[cfg(test)]

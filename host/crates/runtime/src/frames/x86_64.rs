@@ -16,15 +16,15 @@ pub(super) fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> 
     let mut calls = instructions.filter_map(|(at, bytes)| match bytes {
         [0xe8, distance @ ..] => {
             let distance = i32::from_le_bytes(distance.try_into().ok()?);
-            let behind = offset as i64 + at as i64 + LENGTH;
-            usize::try_from(behind + i64::from(distance)).ok()
+            let next_instruction = offset as i64 + at as i64 + LENGTH;
+            usize::try_from(next_instruction + i64::from(distance)).ok()
         }
         _ => None,
     });
     calls.any(|called| functions.contains(&called))
 }
 
-/// Bytes that a function takes from the stack at its beginning.
+/// Returns the size of a function's stack frame, by finding the `sub rsp` instruction in its prologue.
 ///
 /// ```text
 /// 55             push rbp
@@ -33,23 +33,23 @@ pub(super) fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> 
 /// 48 83 ec 20    sub  rsp, 0x20            or 48 81 ec and four bytes
 /// ```
 ///
-/// Bytes that only look like this make the frame seem larger, never smaller.
+/// The code is not disassembled, so other bytes may match by accident. That can only overestimate the frame.
 pub(super) fn native_frame(code: &[u8]) -> u64 {
     /// The number of bytes to scan, which covers the prologue and the probes of a large frame.
     const PROLOGUE: usize = 128;
-    let beginning = &code[..code.len().min(PROLOGUE)];
-    let taken = beginning
+    let prologue = &code[..code.len().min(PROLOGUE)];
+    let allocations = prologue
         .windows(4)
         .enumerate()
         .filter_map(|(at, bytes)| match bytes {
             [0x48, 0x83, 0xec, small] => Some(u64::from(*small)),
             [0x48, 0x81, 0xec, _] => {
-                let bytes = beginning.get(at + 3..)?.first_chunk()?;
+                let bytes = prologue.get(at + 3..)?.first_chunk()?;
                 Some(u64::from(u32::from_le_bytes(*bytes)))
             }
             _ => None,
         });
-    CALL_BYTES + taken.max().unwrap_or(0)
+    CALL_BYTES + allocations.max().unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -65,7 +65,9 @@ pub(crate) struct Packs {
     prefix: String,
     files: Vec<Pack>,
     entries: BTreeMap<Key, Entry>,
-    /// The only pack that may supply costly functions. Those of several packs may not fit in one compiler's memory.
+    /// The only pack that may supply functions that were costly to compile. One pack's functions were compiled together
+    /// within the memory limit. Combining several packs could admit a plugin that a node without a cache cannot
+    /// compile.
     costly_pack: OnceLock<usize>,
     draft: Mutex<Option<Draft>>,
 }
@@ -92,7 +94,7 @@ struct Draft {
 }
 
 impl Packs {
-    /// Opens the packs of a scope. `spare_bytes`: how much of the disk is free beyond its reserve.
+    /// Opens the packs of a scope (a tenant, epoch and engine). `spare_bytes` is the free disk space above the reserve.
     pub(crate) fn open(folder: &Path, secret: &Secret, scope: &[u8], spare_bytes: u64) -> Self {
         let name = secret.mac(b"coracle pack name 1", scope);
         let name = u64::from_le_bytes(std::array::from_fn(|at| name[at]));
@@ -111,12 +113,12 @@ impl Packs {
         trim(folder, PREFIX, UNFINISHED, DRAFT_CAPACITY);
         for path in trim(folder, &packs.prefix, FINISHED, SCOPE_CAPACITY) {
             // An unreadable pack is never used, and is therefore evicted first.
-            let _unread = packs.add(&path);
+            let _unread = packs.load_index(&path);
         }
         packs
     }
 
-    fn add(&mut self, path: &Path) -> Option<()> {
+    fn load_index(&mut self, path: &Path) -> Option<()> {
         let file = File::open(path).ok()?;
         let end = file.metadata().ok()?.len().checked_sub(4)?;
         let mut count = [0; 4];
@@ -184,29 +186,29 @@ impl Store for Packs {
         }
         let mut code = vec![0; entry.length as usize];
         pack.file.read_exact_at(&mut code, entry.offset).ok()?;
-        let is_ours = self
+        let is_authentic = self
             .secret
-            .verifies(&entry.mac, &context(key, micros), &code);
-        pack.is_used.fetch_or(is_ours, Ordering::Relaxed);
-        is_ours.then_some(Function { micros, code })
+            .verifies(&entry.mac, &mac_context(key, micros), &code);
+        pack.is_used.fetch_or(is_authentic, Ordering::Relaxed);
+        is_authentic.then_some(Function { micros, code })
     }
 
     fn put(&self, key: &Key, function: &Function) {
         let mac = self
             .secret
-            .mac(&context(key, function.micros), &function.code);
+            .mac(&mac_context(key, function.micros), &function.code);
         self.draft()
             .take_if(|draft| draft.append(key, &mac, function).is_err());
     }
 }
 
 fn trim(folder: &Path, prefix: &str, extension: &str, capacity: Capacity) -> Vec<PathBuf> {
-    let is_its = |name: &str| name.starts_with(prefix) && name.ends_with(extension);
-    eviction::trim(folder, is_its, capacity)
+    let matches_name = |name: &str| name.starts_with(prefix) && name.ends_with(extension);
+    eviction::trim(folder, matches_name, capacity)
 }
 
 /// Returns the data that a MAC covers in addition to the code.
-fn context(key: &Key, micros: u32) -> Vec<u8> {
+fn mac_context(key: &Key, micros: u32) -> Vec<u8> {
     [&key[..], &micros.to_le_bytes()].concat()
 }
 

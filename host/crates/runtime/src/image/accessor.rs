@@ -1,4 +1,5 @@
-//! Calls of the accessor, which [`instrument`](super::instrument()) has added to an instance.
+//! Calls the *accessor*: a module that [`instrument`](super::instrument()) adds to a plugin, through which the host
+//! reads and writes the plugin's globals, memory sizes and resource handles.
 
 use wasmtime::component::{ComponentNamedList, Instance, Lift, Lower, Resource, TypedFunc};
 use wasmtime::{Result, Store, ensure};
@@ -56,37 +57,42 @@ impl<'a> Accessor<'a> {
 
     /// Rebuilds the handle table to match the valid table `wanted`, by filling all slots and freeing them in order.
     pub(super) fn set_handles(&mut self, wanted: &Handles) -> Result<()> {
-        let had = self.store.data().handles.clone();
+        let current = self.store.data().handles.clone();
         ensure!(
-            had.slots.len() <= wanted.slots.len(),
+            current.slots.len() <= wanted.slots.len(),
             "the image has too few handles"
         );
-        for slot in had.used().unwrap_or_default() {
-            self.pass(had.slots[slot as usize], Some(slot))?;
+        for slot in current.used().unwrap_or_default() {
+            self.transfer(current.slots[slot as usize], Some(slot))?;
         }
         for _ in &wanted.slots {
             let next = self.store.data().handles.next();
-            self.pass(wanted.slots[next as usize], None)?;
+            self.transfer(wanted.slots[next as usize], None)?;
         }
         let mut free = wanted.free.iter();
-        free.try_for_each(|slot| self.pass(wanted.slots[*slot as usize], Some(*slot)))
+        free.try_for_each(|slot| self.transfer(wanted.slots[*slot as usize], Some(*slot)))
     }
 
-    /// Takes a resource out of this slot, or puts one into the next.
-    fn pass(&mut self, kind: Kind, out_of: Option<u32>) -> Result<()> {
+    /// Removes the resource in slot `from_slot`. With `None`, puts a new resource into the next free slot.
+    fn transfer(&mut self, kind: Kind, from_slot: Option<u32>) -> Result<()> {
         match kind {
-            Kind::Sink => self.pass_as::<SinkHandle>("sink", kind, out_of),
-            Kind::Source => self.pass_as::<SourceHandle>("source", kind, out_of),
-            Kind::Pollable => self.pass_as::<Pollable>("pollable", kind, out_of),
-            Kind::Stdin => self.pass_as::<InputStream>("input-stream", kind, out_of),
+            Kind::Sink => self.transfer_as::<SinkHandle>("sink", kind, from_slot),
+            Kind::Source => self.transfer_as::<SourceHandle>("source", kind, from_slot),
+            Kind::Pollable => self.transfer_as::<Pollable>("pollable", kind, from_slot),
+            Kind::Stdin => self.transfer_as::<InputStream>("input-stream", kind, from_slot),
             Kind::Stdout | Kind::Stderr => {
-                self.pass_as::<OutputStream>("output-stream", kind, out_of)
+                self.transfer_as::<OutputStream>("output-stream", kind, from_slot)
             }
         }
     }
 
-    fn pass_as<T: 'static>(&mut self, name: &str, kind: Kind, out_of: Option<u32>) -> Result<()> {
-        let Some(slot) = out_of else {
+    fn transfer_as<T: 'static>(
+        &mut self,
+        name: &str,
+        kind: Kind,
+        from_slot: Option<u32>,
+    ) -> Result<()> {
+        let Some(slot) = from_slot else {
             let put = self.function::<(Resource<T>,), ()>(&format!("{PUT}-{name}"))?;
             let resource = self.store.data_mut().handles.allocate(kind);
             return put.call(&mut *self.store, (resource,));

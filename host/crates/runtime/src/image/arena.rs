@@ -26,7 +26,7 @@ const REGION_BYTES: u64 = 64 << 30;
 const REGIONS: u64 = 1 << 20;
 
 /// The size of each hole punched in the file. Punching blocks all writers.
-const CLEARED_BYTES: u64 = 4 << 20;
+const HOLE_BYTES: u64 = 4 << 20;
 
 /// The number of pagemap entries read at once.
 const PAGEMAP_BATCH: usize = 8192;
@@ -55,7 +55,7 @@ pub(crate) struct Arena {
     /// The write tracker. Without it, written pages are found in the pagemap.
     tracker: Option<Tracker>,
     /// The number of regions ever allocated, and the free list.
-    plots: Mutex<(u64, Vec<u64>)>,
+    region_numbers: Mutex<(u64, Vec<u64>)>,
 }
 
 /// The region of the arena for one instance and its forks. It is initially zero.
@@ -79,7 +79,7 @@ impl Arena {
             pagemap: coracle_os::pagemap().ok(),
             tracker: None,
             // Region 0 is reserved for the feature probes.
-            plots: Mutex::new((1, Vec::new())),
+            region_numbers: Mutex::new((1, Vec::new())),
         };
         if best < Paging::Shared || !arena.probe_sharing().unwrap_or(false) {
             arena.pagemap = None;
@@ -96,7 +96,7 @@ impl Arena {
     /// Probes the features that sharing needs: Linux 5.14, 4 KiB pages, `/proc`, and hole punching. gVisor lacks the
     /// last, so the file's memory would never be freed.
     fn probe_sharing(&self) -> io::Result<bool> {
-        self.punch(0)?;
+        self.punch_hole_at(0)?;
         let page = |number: usize| number * PAGE_BYTES..(number + 1) * PAGE_BYTES;
         let mut memory = Memory::standalone(4 * PAGE_BYTES)?;
         memory.map(0..4 * PAGE_BYTES, self.file()?, 0)?;
@@ -146,8 +146,8 @@ impl Arena {
             .collect())
     }
 
-    fn punch(&self, at: u64) -> io::Result<()> {
-        coracle_os::punch_hole(self.file()?, at, CLEARED_BYTES)
+    fn punch_hole_at(&self, at: u64) -> io::Result<()> {
+        coracle_os::punch_hole(self.file()?, at, HOLE_BYTES)
     }
 
     fn file(&self) -> io::Result<&File> {
@@ -181,11 +181,11 @@ impl Arena {
             let at = (memory.address() / PAGE_BYTES + first) * 8;
             pagemap.read_exact_at(entries.as_flattened_mut(), at as u64)?;
             let entries = entries.iter().map(|entry| u64::from_ne_bytes(*entry));
-            let is_own = |entry| entry & PRESENT_OR_SWAPPED != 0 && entry & FILE_BACKED == 0;
+            let is_private = |entry| entry & PRESENT_OR_SWAPPED != 0 && entry & FILE_BACKED == 0;
             own.extend(
                 (first..)
                     .zip(entries)
-                    .filter(|entry| is_own(entry.1))
+                    .filter(|entry| is_private(entry.1))
                     .map(|entry| entry.0),
             );
         }
@@ -193,10 +193,13 @@ impl Arena {
     }
 
     pub(super) fn region(self: &Arc<Self>) -> io::Result<Region> {
-        let (given, free) = &mut *self.plots.lock().unwrap_or_else(PoisonError::into_inner);
+        let (allocated, free) = &mut *self
+            .region_numbers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let number = match free.pop() {
             Some(number) => number,
-            None if *given < REGIONS => std::mem::replace(given, *given + 1),
+            None if *allocated < REGIONS => std::mem::replace(allocated, *allocated + 1),
             None => return Err(io::ErrorKind::OutOfMemory.into()),
         };
         let arena = Arc::clone(self);
@@ -250,12 +253,12 @@ impl Region {
     pub(super) fn deallocate(&self, used: impl Iterator<Item = Range<u32>>) -> io::Result<()> {
         for pages in used.filter(|_| self.arena.shares()) {
             let bytes = self.offset(pages.start)..self.offset(pages.end);
-            for at in bytes.step_by(CLEARED_BYTES as usize) {
-                self.arena.punch(at)?;
+            for at in bytes.step_by(HOLE_BYTES as usize) {
+                self.arena.punch_hole_at(at)?;
             }
         }
-        let plots = self.arena.plots.lock();
-        plots
+        let region_numbers = self.arena.region_numbers.lock();
+        region_numbers
             .unwrap_or_else(PoisonError::into_inner)
             .1
             .push(self.number);

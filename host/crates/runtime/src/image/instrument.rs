@@ -1,8 +1,8 @@
 //! The pass that lets the host reach globals, the sizes of memories and the table of handles.
 //!
-//! Each core module exports its memories and mutable globals, and one more module, the *accessor*, imports them all. No
-//! instruction of the guest changes. Memories and globals are numbered as the original component makes them, so that an
-//! image has nothing of what any pass adds.
+//! Each core module exports its memories and mutable globals, and an added module, the *accessor*, imports them all. No
+//! instruction of the guest changes. Only the original component's memories and globals are numbered, in creation
+//! order, so an image does not depend on what instrumentation adds.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls.
 
@@ -65,7 +65,8 @@ fn global_name(index: u32) -> String {
 
 fn with_exports(module: &[u8], facts: &ModuleFacts) -> Result<Vec<u8>, StageError> {
     const EXPORT: u8 = SectionId::Export as u8;
-    const LATER: std::ops::RangeInclusive<u8> = SectionId::Start as u8..=SectionId::DataCount as u8;
+    const SECTIONS_AFTER_EXPORTS: std::ops::RangeInclusive<u8> =
+        SectionId::Start as u8..=SectionId::DataCount as u8;
     let mut exports = ExportSection::new();
     for index in facts.own_memories() {
         exports.export(&memory_name(index), ExportKind::Memory, index);
@@ -73,9 +74,9 @@ fn with_exports(module: &[u8], facts: &ModuleFacts) -> Result<Vec<u8>, StageErro
     for (index, _) in &facts.mutable_globals {
         exports.export(&global_name(*index), ExportKind::Global, *index);
     }
-    let mut missing = Some(encoded(&exports));
+    let mut unwritten_exports = Some(encoded(&exports));
     let mut out = rewrite_sections(module, |id, data, out| {
-        match missing.take_if(|_| id == EXPORT || LATER.contains(&id)) {
+        match unwritten_exports.take_if(|_| id == EXPORT || SECTIONS_AFTER_EXPORTS.contains(&id)) {
             Some(exports) if id == EXPORT => push_section(out, id, &appended(data, &exports)?),
             Some(exports) => {
                 push_section(out, EXPORT, &exports);
@@ -85,7 +86,7 @@ fn with_exports(module: &[u8], facts: &ModuleFacts) -> Result<Vec<u8>, StageErro
         }
         Ok(())
     })?;
-    missing.inspect(|exports| push_section(&mut out, EXPORT, exports));
+    unwritten_exports.inspect(|exports| push_section(&mut out, EXPORT, exports));
     Ok(out)
 }
 
@@ -133,7 +134,7 @@ fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
     let mut function = Function::new([]);
     let (code, count) = (&mut function.instructions(), globals.len() as u32);
     match name {
-        GET => choose(code, 0..count, &|code, at| {
+        GET => emit_switch(code, 0..count, &|code, at| {
             code.global_get(at);
             match globals[at as usize] {
                 ValType::I32 => code.i64_extend_i32_u(),
@@ -142,7 +143,7 @@ fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
                 _ => code,
             };
         }),
-        SET => choose(code, 0..count, &|code, at| {
+        SET => emit_switch(code, 0..count, &|code, at| {
             code.local_get(1);
             match globals[at as usize] {
                 ValType::I32 => code.i32_wrap_i64(),
@@ -152,7 +153,7 @@ fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
             };
             code.global_set(at);
         }),
-        GROW => choose(code, 0..memories, &|code, at| {
+        GROW => emit_switch(code, 0..memories, &|code, at| {
             code.local_get(1).memory_grow(at);
         }),
         // For `take` and `put`, the engine does the work when it transfers the handle.
@@ -164,7 +165,7 @@ fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
 }
 
 /// Emits a binary search that runs the case selected by the first parameter, and returns.
-fn choose(
+fn emit_switch(
     code: &mut InstructionSink<'_>,
     cases: std::ops::Range<u32>,
     case: &dyn Fn(&mut InstructionSink<'_>, u32),
@@ -179,18 +180,18 @@ fn choose(
             let middle = cases.start.midpoint(cases.end);
             code.local_get(0).i32_const(middle as i32).i32_lt_u();
             code.if_(BlockType::Empty);
-            choose(code, cases.start..middle, case);
+            emit_switch(code, cases.start..middle, case);
             code.end();
-            choose(code, middle..cases.end, case);
+            emit_switch(code, middle..cases.end, case);
         }
     }
 }
 
 fn instantiate(survey: &Survey, out: &mut Vec<u8>) {
-    let given = survey.instances.iter();
-    let given = given.map(|(index, _)| (index.to_string(), ModuleArg::Instance(*index)));
+    let arguments = survey.instances.iter();
+    let arguments = arguments.map(|(index, _)| (index.to_string(), ModuleArg::Instance(*index)));
     let mut instances = InstanceSection::new();
-    instances.instantiate(survey.counts.modules, given);
+    instances.instantiate(survey.counts.modules, arguments);
     instances.append_to_component(out);
     let mut aliases = ComponentAliasSection::new();
     for (name, ..) in FUNCTIONS {

@@ -48,6 +48,7 @@ pub(super) struct Lineage {
     users: Mutex<Users>,
 }
 
+/// The images and instances that use a region.
 #[derive(Debug)]
 struct Users {
     /// The generation in which each page of each memory was last written. Unwritten pages are zero.
@@ -119,7 +120,7 @@ impl Lineage {
         fill: impl FnOnce(&mut dyn FnMut(u32, &Page) -> io::Result<bool>) -> Result<(), E>,
     ) -> Result<Arc<ImagePages>, E> {
         let (mut users, generation) = (self.users(), next_generation());
-        users.cover(&sizes);
+        users.grow_to(&sizes);
         fill(&mut |number, bytes| {
             let (memory, page) = split_page_number(number);
             let Some(written) = users
@@ -148,7 +149,7 @@ impl Lineage {
             .collect();
         let mut users = self.users();
         users.left.clear();
-        users.cover(&sizes);
+        users.grow_to(&sizes);
         let images: Vec<_> = users.images.iter().filter_map(Weak::upgrade).collect();
         let generation = next_generation();
         users.generation = generation;
@@ -167,6 +168,7 @@ impl Lineage {
         Ok((self.version(&mut users, generation, sizes), rewritten))
     }
 
+    /// Registers a new image whose pages are the region's current contents.
     fn version(
         self: &Arc<Self>,
         users: &mut Users,
@@ -205,7 +207,8 @@ impl Drop for Lineage {
 }
 
 impl Users {
-    fn cover(&mut self, sizes: &[usize]) {
+    /// Extends `written` to cover memories of these sizes.
+    fn grow_to(&mut self, sizes: &[usize]) {
         self.written.resize_with(sizes.len(), Arc::default);
         for (written, size) in self.written.iter_mut().map(Arc::make_mut).zip(sizes) {
             written.resize(written.len().max(*size), Generation::default());
@@ -226,6 +229,8 @@ impl Users {
 }
 
 impl Freeze<'_> {
+    /// Writes the memory's changed pages to the region, and maps the region over any pages added since the last freeze.
+    /// Returns the number of written pages that were also written before the previous freeze.
     fn run(mut self) -> io::Result<usize> {
         let (address, size) = (self.memory.address(), self.memory.len() / PAGE_BYTES);
         let view = self
@@ -233,38 +238,39 @@ impl Freeze<'_> {
             .views
             .iter_mut()
             .find(|view| view.address == address);
-        let (had, copies) = view.map_or((0, None), |view| (view.pages, view.copies.take()));
-        let (arena, tracked) = (self.region.arena(), copies.as_ref().map_or(0, |_| had));
-        let mut own = arena.written_pages(self.memory, &(0..tracked), true)?;
-        own.extend(arena.private_pages(self.memory, &(tracked..size))?);
+        let (old_size, copies) = view.map_or((0, None), |view| (view.pages, view.copies.take()));
+        let (arena, tracked) = (self.region.arena(), copies.as_ref().map_or(0, |_| old_size));
+        let mut dirty = arena.written_pages(self.memory, &(0..tracked), true)?;
+        dirty.extend(arena.private_pages(self.memory, &(tracked..size))?);
         // After an undo, the region may have stale pages beyond the end of this memory's image. Replace them, and count
         // them as changed even if their bytes are equal.
         let written = Arc::make_mut(&mut self.users.written[self.number]);
-        for (page, written) in written.iter_mut().enumerate().take(size).skip(had) {
+        for (page, written) in written.iter_mut().enumerate().take(size).skip(old_size) {
             if *written != Generation::default() {
                 *written = self.generation;
-                own.push(page);
+                dirty.push(page);
             }
         }
-        own.sort_unstable();
-        own.dedup();
-        let mut same = self.store(&own, tracked)?;
-        own.retain(|page| *page < had);
-        same.retain(|page| *page < had);
+        dirty.sort_unstable();
+        dirty.dedup();
+        let mut unchanged = self.store(&dirty, tracked)?;
+        dirty.retain(|page| *page < old_size);
+        unchanged.retain(|page| *page < old_size);
         let mut copies = copies.unwrap_or_default();
-        let rewritten = copies.count_rewritten(&own);
-        let changed = &self.users.written[self.number][..had];
-        let mut unused = copies.renew((Instant::now(), self.generation), own, changed);
+        let rewritten = copies.count_rewritten(&dirty);
+        let changed = &self.users.written[self.number][..old_size];
+        let mut unused = copies.renew((Instant::now(), self.generation), dirty, changed);
         if tracked == 0 {
             // Without tracking, each copy that is kept has to be compared at every freeze.
-            unused = runs(&same, usize::MAX).collect();
+            unused = runs(&unchanged, usize::MAX).collect();
         }
         if arena.shares() {
             for pages in unused {
                 self.memory.discard(bytes(&pages))?;
             }
-            let first = page_number(self.number, had);
-            self.region.map(first, self.memory, bytes(&(had..size)))?;
+            let first = page_number(self.number, old_size);
+            self.region
+                .map(first, self.memory, bytes(&(old_size..size)))?;
         }
         let copies = arena
             .track(self.memory, &(tracked..size))?
@@ -276,7 +282,7 @@ impl Freeze<'_> {
     /// Writes the changed `pages` to the region, and returns the others. Pages below `tracked` are listed only if
     /// they were written.
     fn store(&mut self, pages: &[usize], tracked: usize) -> io::Result<Vec<usize>> {
-        let mut same = Vec::new();
+        let mut unchanged = Vec::new();
         let mut old = vec![[0; PAGE_BYTES]; pages.len().min(RUN_PAGES)];
         for run in runs(pages, RUN_PAGES) {
             let old = &mut old[..run.len()];
@@ -289,9 +295,9 @@ impl Freeze<'_> {
             let new = self.memory.bytes(bytes(&run)).as_chunks().0;
             let differs = |at: &usize| skips_reading || new[at - run.start] != old[at - run.start];
             let (changed, others): (Vec<_>, Vec<_>) = run.clone().partition(differs);
-            same.extend(others);
+            unchanged.extend(others);
             for changed in runs(&changed, RUN_PAGES) {
-                self.protect(&changed, &old[changed.start - run.start..])?;
+                self.preserve_old_pages(&changed, &old[changed.start - run.start..])?;
                 let written = Arc::make_mut(&mut self.users.written[self.number]);
                 written[changed.clone()].fill(self.generation);
                 let first = page_number(self.number, changed.start);
@@ -299,15 +305,15 @@ impl Freeze<'_> {
                     .write(first, self.memory.bytes(bytes(&changed)))?;
             }
         }
-        Ok(same)
+        Ok(unchanged)
     }
 
     /// Gives older images and other instances private copies of `pages`, before the region is overwritten.
-    fn protect(&self, pages: &Range<usize>, old: &[Page]) -> io::Result<()> {
-        let within = |size: usize| pages.start.min(size)..pages.end.min(size);
+    fn preserve_old_pages(&self, pages: &Range<usize>, old: &[Page]) -> io::Result<()> {
+        let clamp_to = |size: usize| pages.start.min(size)..pages.end.min(size);
         for image in self.images {
             let (kept, share) = &mut *image.kept();
-            for (page, old) in within(image.sizes[self.number]).zip(old) {
+            for (page, old) in clamp_to(image.sizes[self.number]).zip(old) {
                 let entry = kept.entry(page_number(self.number, page));
                 entry.or_insert_with(|| Box::new(*old));
             }
@@ -319,7 +325,7 @@ impl Freeze<'_> {
         let is_other =
             |view: &&View| view.memory == self.number && view.address != self.memory.address();
         let mut others = self.users.views.iter().filter(is_other);
-        others.try_for_each(|view| view.watch.detach(bytes(&within(view.pages))))
+        others.try_for_each(|view| view.watch.detach(bytes(&clamp_to(view.pages))))
     }
 }
 

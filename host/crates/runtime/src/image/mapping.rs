@@ -13,7 +13,7 @@
 //!    gone beyond `len`, or there would have been no former instance.
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance, and a
 //!    call into the guest borrows the whole instance, so the guest is not running meanwhile.
-//! 4. Other threads have a [`WeakMemory`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
+//! 4. Other threads have a [`WeakMemory`]. It can only `detach` pages, which changes no byte, so the guest may run.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls. A *guest* is a running instance of a plugin.
 
@@ -35,16 +35,16 @@ use rustix::mm::{self, MapFlags, MprotectFlags, ProtFlags};
 use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
 
 /// The number of bytes unmapped at once. Unmapping blocks all other mapping calls in the process.
-const UNMAPPED_BYTES: usize = 16 << 20;
+const UNMAP_STEP_BYTES: usize = 16 << 20;
 
 const READ_WRITE: ProtFlags = ProtFlags::READ.union(ProtFlags::WRITE);
 const PRIVATE: MapFlags = MapFlags::PRIVATE.union(MapFlags::NORESERVE);
 
 thread_local! {
     /// The memories of the instance that this thread is creating. The engine offers no other way to identify them.
-    static MADE: RefCell<Vec<rustix::io::Result<Memory>>> = const { RefCell::new(Vec::new()) };
+    static CREATED_MEMORIES: RefCell<Vec<rustix::io::Result<Memory>>> = const { RefCell::new(Vec::new()) };
     /// The memories that the new instance should reuse.
-    static LEFT: RefCell<VecDeque<Memory>> = const { RefCell::new(VecDeque::new()) };
+    static REUSABLE_MEMORIES: RefCell<VecDeque<Memory>> = const { RefCell::new(VecDeque::new()) };
 }
 
 #[derive(Debug)]
@@ -58,7 +58,7 @@ struct Mapping {
     /// The number of inherited bytes that have been zeroed.
     cleared: AtomicUsize,
     /// Whether inherited bytes are zeroed as the memory grows.
-    clears: AtomicBool,
+    zeroes_on_growth: AtomicBool,
 }
 
 /// The owning instance's handle to a linear memory.
@@ -78,16 +78,16 @@ pub(crate) struct MemoryAllocator;
 /// Runs `instantiate`, and returns the instance's memories in creation order. An allocation error takes precedence,
 /// because the engine reports it as plain text, which would be blamed on the guest.
 ///
-/// `left` holds the memories of a former instance of the same plugin. They read as zero until the new instance [keeps
-/// the rest](Memory::stop_zeroing).
+/// `reusable` holds the memories of a former instance of the same plugin. They read as zero until the new instance
+/// calls [`Memory::stop_zeroing`].
 pub(crate) fn with_memories<T>(
-    left: Vec<Memory>,
+    reusable: Vec<Memory>,
     instantiate: impl FnOnce() -> wasmtime::Result<T>,
 ) -> wasmtime::Result<(T, Vec<Memory>)> {
-    LEFT.set(left.into());
+    REUSABLE_MEMORIES.set(reusable.into());
     let made = instantiate();
-    LEFT.take();
-    let memories: rustix::io::Result<_> = MADE.take().into_iter().collect();
+    REUSABLE_MEMORIES.take();
+    let memories: rustix::io::Result<_> = CREATED_MEMORIES.take().into_iter().collect();
     let memories = memories?;
     Ok((made?, memories))
 }
@@ -95,7 +95,7 @@ pub(crate) fn with_memories<T>(
 impl Mapping {
     fn reserve(capacity: usize, guard: usize) -> rustix::io::Result<Self> {
         let (anywhere, all) = (std::ptr::null_mut(), capacity + 2 * guard);
-        // SAFETY: the kernel chooses addresses that nobody has.
+        // SAFETY: the kernel chooses an unused address range.
         let start = unsafe { mm::mmap_anonymous(anywhere, all, ProtFlags::empty(), PRIVATE) }?;
         Ok(Self {
             base: start.expose_provenance() + guard,
@@ -104,15 +104,19 @@ impl Mapping {
             len: AtomicUsize::new(0),
             inherited: AtomicUsize::new(0),
             cleared: AtomicUsize::new(0),
-            clears: AtomicBool::new(false),
+            zeroes_on_growth: AtomicBool::new(false),
         })
     }
 
     /// Takes the next reusable mapping, if it has no other owner and the right size.
     fn take_over(capacity: usize, guard: usize) -> Option<Self> {
-        let mut mapping = Arc::into_inner(LEFT.with_borrow_mut(VecDeque::pop_front)?.0)?;
+        let mut mapping =
+            Arc::into_inner(REUSABLE_MEMORIES.with_borrow_mut(VecDeque::pop_front)?.0)?;
         *mapping.inherited.get_mut() = std::mem::take(mapping.len.get_mut());
-        (*mapping.cleared.get_mut(), *mapping.clears.get_mut()) = (0, true);
+        (
+            *mapping.cleared.get_mut(),
+            *mapping.zeroes_on_growth.get_mut(),
+        ) = (0, true);
         ((mapping.capacity, mapping.guard) == (capacity, guard)).then_some(mapping)
     }
 
@@ -128,7 +132,7 @@ impl Mapping {
                 bytes.end <= self.capacity,
                 "invariant: the range is within the mapping"
             );
-            // SAFETY: these addresses are its own (1), and nobody uses them (2).
+            // SAFETY: the mapping owns these addresses (invariant 1), and they are not in use (2).
             unsafe { mm::mmap_anonymous(start, bytes.len(), access, flags) }?;
         }
         Ok(())
@@ -144,12 +148,12 @@ impl Mapping {
             old <= len && len <= self.capacity,
             "invariant: a memory only grows, and only within its mapping"
         );
-        if self.clears.load(Ordering::Acquire) {
+        if self.zeroes_on_growth.load(Ordering::Acquire) {
             self.clear(old..len, READ_WRITE)?;
             self.cleared.store(len, Ordering::Release);
         }
         let access = MprotectFlags::READ | MprotectFlags::WRITE;
-        // SAFETY: these addresses are its own (1), and nobody could use them so far (2).
+        // SAFETY: the mapping owns these addresses (invariant 1), and they were not in use (2).
         unsafe { mm::mprotect(self.at(old), len - old, access) }?;
         self.len.store(len, Ordering::Release);
         Ok(())
@@ -170,13 +174,13 @@ impl Mapping {
 impl Drop for Mapping {
     fn drop(&mut self) {
         let used = self.len().max(*self.inherited.get_mut());
-        for at in (0..used - used % UNMAPPED_BYTES).step_by(UNMAPPED_BYTES) {
-            // SAFETY: the addresses are its own (1), and neither the engine nor the host has it any more. What is left if
-            // this fails goes below.
-            let _later = unsafe { coracle_os::discard(self.at(at), UNMAPPED_BYTES) };
+        for at in (0..used - used % UNMAP_STEP_BYTES).step_by(UNMAP_STEP_BYTES) {
+            // SAFETY: the mapping owns these addresses (invariant 1), and neither the engine nor the host refers to it
+            // any more. If this call fails, `munmap` frees the pages.
+            let _later = unsafe { coracle_os::discard(self.at(at), UNMAP_STEP_BYTES) };
         }
         let start = self.at(0).wrapping_byte_sub(self.guard);
-        // SAFETY: neither the engine nor the host has it any more. If this fails, only addresses are lost.
+        // SAFETY: nothing refers to the mapping any more. A failure only leaks address space.
         let _lost = unsafe { mm::munmap(start, self.capacity + 2 * self.guard) };
     }
 }
@@ -206,7 +210,7 @@ impl Memory {
 
     /// Stops zeroing, so that further growth exposes the bytes of the former instance, if any.
     pub(super) fn stop_zeroing(&mut self) {
-        self.0.clears.store(false, Ordering::Release);
+        self.0.zeroes_on_growth.store(false, Ordering::Release);
     }
 
     /// Releases the inherited bytes beyond the current size, and returns the range that still has inherited contents.
@@ -222,7 +226,7 @@ impl Memory {
 
     pub(super) fn bytes(&mut self, bytes: Range<usize>) -> &mut [u8] {
         let start = self.0.start_of(&bytes).cast();
-        // SAFETY: they can be accessed (2), and nobody else does so while this is borrowed (3, 4).
+        // SAFETY: the bytes are accessible (invariant 2), and the borrow of `self` is exclusive (3, 4).
         unsafe { std::slice::from_raw_parts_mut(start, bytes.len()) }
     }
 
@@ -231,7 +235,7 @@ impl Memory {
     pub(super) fn map(&mut self, bytes: Range<usize>, file: &File, offset: u64) -> io::Result<()> {
         let (start, flags) = (self.0.start_of(&bytes), PRIVATE | MapFlags::FIXED);
         if !bytes.is_empty() {
-            // SAFETY: the addresses are its own (1) and stay accessible (2), and nobody looks at them now (3).
+            // SAFETY: the mapping owns these addresses (invariant 1). They stay accessible (2) and are not in use (3).
             unsafe { mm::mmap(start, bytes.len(), READ_WRITE, flags, file, offset) }?;
         }
         Ok(())
@@ -254,14 +258,15 @@ impl WeakMemory {
     pub(super) fn detach(&self, bytes: Range<usize>) -> io::Result<()> {
         if let Some(mapping) = self.0.upgrade() {
             let start = mapping.start_of(&bytes);
-            // SAFETY: the addresses are its own (1). The kernel does what it would do before a write, and writes nothing (4).
+            // SAFETY: the mapping owns these addresses (invariant 1). The kernel copies the pages without changing
+            // their contents (4).
             unsafe { coracle_os::detach(start, bytes.len()) }?;
         }
         Ok(())
     }
 }
 
-// SAFETY: the memory never moves, and has exactly the accessible bytes that it says (2).
+// SAFETY: the memory never moves, and exactly `byte_size` bytes are accessible (invariant 2).
 unsafe impl LinearMemory for Linear {
     fn byte_size(&self) -> usize {
         self.0.len()
@@ -280,7 +285,7 @@ unsafe impl LinearMemory for Linear {
     }
 }
 
-// SAFETY: a new memory has zeros, all the addresses that are asked for, and a guard at both ends.
+// SAFETY: a new memory is zeroed, has the requested reservation, and has a guard at both ends.
 unsafe impl MemoryCreator for MemoryAllocator {
     fn new_memory(
         &self,
@@ -291,11 +296,11 @@ unsafe impl MemoryCreator for MemoryAllocator {
         guard: usize,
     ) -> Result<Box<dyn LinearMemory>, String> {
         let capacity = reserved.unwrap_or(0).max(minimum);
-        let left = Mapping::take_over(capacity, guard);
-        let reserved = left.map_or_else(|| Mapping::reserve(capacity, guard), Ok);
+        let reusable = Mapping::take_over(capacity, guard);
+        let reserved = reusable.map_or_else(|| Mapping::reserve(capacity, guard), Ok);
         let grown = reserved.and_then(|mapping| mapping.grow_to(minimum).map(|()| mapping));
         let mapping = grown.map(Arc::new);
-        MADE.with_borrow_mut(|made| made.push(mapping.clone().map(Memory)));
+        CREATED_MEMORIES.with_borrow_mut(|made| made.push(mapping.clone().map(Memory)));
         Ok(Box::new(Linear(
             mapping.map_err(|error| error.to_string())?,
         )))

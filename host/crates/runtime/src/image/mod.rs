@@ -70,8 +70,8 @@ pub(crate) struct Body {
     rewritten: u64,
     /// The pages for undoing queries. Only query instances have them.
     savepoint: Option<Savepoint>,
-    /// The outline before the queries that have run since the last command.
-    unqueried: Option<Outline>,
+    /// The memory sizes, globals and handles before the queries that have run since the last command.
+    outline_before_queries: Option<Outline>,
 }
 
 /// The result of an attempt to undo queries in place.
@@ -109,11 +109,12 @@ impl Plugin {
         share
             .grow(bytes)
             .map_err(|none| Fault::NoRoom(none.to_string()))?;
-        let (lineage, mut left) = (lineage(&self.guest.budgets)?, bytes * MAX_REPEATS);
+        let (lineage, mut remaining_bytes) = (lineage(&self.guest.budgets)?, bytes * MAX_REPEATS);
         let pages = lineage.load(outline.pages().collect(), |write| {
             while let Some((number, page)) = pages.next()? {
-                let fewer = left.checked_sub(PAGE_BYTES as u64);
-                left = fewer.ok_or_else(|| image_mismatch("the image repeats too many pages"))?;
+                let fewer = remaining_bytes.checked_sub(PAGE_BYTES as u64);
+                remaining_bytes =
+                    fewer.ok_or_else(|| image_mismatch("the image repeats too many pages"))?;
                 if !write(number, page).map_err(fault)? {
                     return Err(image_mismatch("a page lies outside the image's memories"));
                 }
@@ -139,7 +140,7 @@ impl Body {
             faults: 0,
             rewritten: 0,
             savepoint: None,
-            unqueried: None,
+            outline_before_queries: None,
         }
     }
 
@@ -201,23 +202,24 @@ impl Body {
         let outline = &image.outline;
         let sizes = outline.memories.iter().zip(&self.memories);
         let growth: Option<Vec<_>> = sizes
-            .map(|(size, has)| size.checked_sub(wasm_pages(has)))
+            .map(|(size, current)| size.checked_sub(wasm_pages(current)))
             .collect();
         let counts = (outline.memories.len(), outline.globals.len());
         let growth = growth.filter(|_| counts == (self.memories.len(), self.globals as usize));
         let growth = growth.ok_or_else(|| image_mismatch("the memories or globals differ"))?;
-        let taken = Accessor::new(store, self.bound).and_then(|mut accessor| {
+        let loaded = Accessor::new(store, self.bound).and_then(|mut accessor| {
             let mut growth = (0..).zip(growth);
             growth.try_for_each(|(memory, pages)| accessor.grow(memory, pages))?;
             accessor.set_globals(&outline.globals)?;
-            // Reject excess bits, which would enter the digest only on replicas that have not frozen since.
+            // Reject a value that does not fit its global. A new image would store the truncated value, so replicas
+            // that have taken one would compute a different digest from those that have not.
             wasmtime::ensure!(
                 accessor.globals(self.globals)? == outline.globals,
                 "a global of the image is too wide"
             );
             accessor.set_handles(&outline.handles)
         });
-        taken.map_err(|error| classify(&error, store.data_mut()))?;
+        loaded.map_err(|error| classify(&error, store.data_mut()))?;
         self.lineage = Some(Arc::clone(&image.pages.lineage));
         image
             .pages
@@ -233,16 +235,16 @@ impl Body {
 
     pub(crate) fn before_command(&mut self) {
         // Queries that were not undone become permanent.
-        if self.unqueried.take().is_some() {
+        if self.outline_before_queries.take().is_some() {
             self.savepoint = None;
         }
         self.savepoint.iter_mut().for_each(Savepoint::invalidate);
     }
 
     pub(crate) fn before_query(&mut self, store: &mut Store<Data>) -> Result<(), Fault> {
-        if let (Some(savepoint), None) = (&mut self.savepoint, &self.unqueried) {
+        if let (Some(savepoint), None) = (&mut self.savepoint, &self.outline_before_queries) {
             savepoint.set(&mut self.memories).map_err(fault)?;
-            self.unqueried = Some(self.outline(store)?);
+            self.outline_before_queries = Some(self.outline(store)?);
         }
         Ok(())
     }
@@ -252,7 +254,7 @@ impl Body {
         let (Some(savepoint), Some(image)) = (&mut self.savepoint, image) else {
             return Ok(UndoOutcome::Impossible);
         };
-        let Some(outline) = &self.unqueried else {
+        let Some(outline) = &self.outline_before_queries else {
             return Ok(UndoOutcome::InPlace);
         };
         let sizes = self.memories.iter().map(wasm_pages);
@@ -265,7 +267,7 @@ impl Body {
         let accessor = Accessor::new(store, self.bound);
         let set = accessor.and_then(|mut accessor| accessor.set_globals(&outline.globals));
         set.map_err(|error| classify(&error, store.data_mut()))?;
-        self.unqueried = None;
+        self.outline_before_queries = None;
         Ok(UndoOutcome::InPlace)
     }
 
@@ -276,9 +278,11 @@ impl Body {
         other: &mut Self,
     ) -> Result<bool, Fault> {
         let pages = other.savepoint.as_ref().and_then(Savepoint::image);
-        let (Some(pages), Some(mut savepoint), Some(mut outline)) =
-            (pages, other.savepoint.take(), other.unqueried.take())
-        else {
+        let (Some(pages), Some(mut savepoint), Some(mut outline)) = (
+            pages,
+            other.savepoint.take(),
+            other.outline_before_queries.take(),
+        ) else {
             return Ok(false);
         };
         // Fork at the image's size and grow afterwards, because the region may hold a newer image's pages beyond it.
@@ -295,7 +299,8 @@ impl Body {
         let growth = wanted.iter().zip(&image.outline.memories);
         let grown = Accessor::new(store, self.bound).and_then(|mut accessor| {
             let mut growth = (0..).zip(growth);
-            growth.try_for_each(|(memory, (wanted, has))| accessor.grow(memory, wanted - has))
+            growth
+                .try_for_each(|(memory, (wanted, current))| accessor.grow(memory, wanted - current))
         });
         grown.map_err(|error| classify(&error, store.data_mut()))?;
         savepoint.move_to(&mut self.memories);

@@ -40,11 +40,11 @@ impl Outline {
         };
         let outline: Self =
             postcard::from_bytes(rest).map_err(|error| image_mismatch(&error.to_string()))?;
-        let is_sound = outline.memories.len() <= MAX_MEMORIES
+        let is_valid = outline.memories.len() <= MAX_MEMORIES
             && outline.pages().all(|pages| pages <= MEMORY_PAGES as usize)
             && outline.handles.slots.len() <= MAX_HANDLES
             && outline.handles.used().is_some();
-        match is_sound {
+        match is_valid {
             true => Ok(outline),
             false => Err(image_mismatch("the image metadata is invalid")),
         }

@@ -79,9 +79,9 @@ impl Savepoint {
         let arena = image.lineage.arena();
         for (memory_index, (saved, memory)) in self.memories.iter_mut().zip(memories).enumerate() {
             for page in saved.written(arena, memory, true)? {
-                let now = memory.bytes(bytes(&(page..page + 1)));
-                if let Some(copy) = saved.copy(&image, (memory_index, page), now)? {
-                    copy.copy_from_slice(now);
+                let current = memory.bytes(bytes(&(page..page + 1)));
+                if let Some(copy) = saved.copy(&image, (memory_index, page), current)? {
+                    copy.copy_from_slice(current);
                 }
             }
             let size = memory.len() / PAGE_BYTES;
@@ -102,9 +102,9 @@ impl Savepoint {
     ) -> io::Result<()> {
         for (memory_index, (saved, memory)) in self.memories.iter_mut().zip(memories).enumerate() {
             for page in saved.written(image.lineage.arena(), memory, false)? {
-                let now = memory.bytes(bytes(&(page..page + 1)));
-                if let Some(copy) = saved.copy(image, (memory_index, page), now)? {
-                    now.copy_from_slice(copy);
+                let current = memory.bytes(bytes(&(page..page + 1)));
+                if let Some(copy) = saved.copy(image, (memory_index, page), current)? {
+                    current.copy_from_slice(copy);
                 }
             }
         }
@@ -134,22 +134,22 @@ impl Savepoint {
 impl SavedMemory {
     /// Returns the saved copy of a page, creating it from the image if necessary.
     ///
-    /// Returns `None` instead of creating a copy if the current contents, `now`, equal the image. Some kernels cannot
+    /// Returns `None` instead of creating a copy if the `current` contents equal the image. Some kernels cannot
     /// report written pages, so every page is passed here, and copying them all would double the memory.
     fn copy(
         &mut self,
         image: &ImagePages,
         (memory_index, page): (usize, usize),
-        now: &[u8],
+        current: &[u8],
     ) -> io::Result<Option<&mut Page>> {
         match self.pages.entry(page) {
             Entry::Occupied(copy) => Ok(Some(copy.into_mut())),
-            Entry::Vacant(place) => {
-                let mut was = [0; PAGE_BYTES];
+            Entry::Vacant(vacant) => {
+                let mut original = [0; PAGE_BYTES];
                 if page < image.sizes()[memory_index] {
-                    image.read(page_number(memory_index, page), &mut was)?;
+                    image.read(page_number(memory_index, page), &mut original)?;
                 }
-                Ok((was != now).then(|| &mut **place.insert(Box::new(was))))
+                Ok((original != current).then(|| &mut **vacant.insert(Box::new(original))))
             }
         }
     }

@@ -52,7 +52,9 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Epoch => "its engine epoch does not support memory images",
+            Self::Epoch => {
+                "it runs under an older version of the execution rules (engine epoch), which has no memory images"
+            }
             Self::Tables => "it modifies WebAssembly tables or drops segments at run time",
             Self::Globals => "it keeps references in globals, or has too many globals",
             Self::Nested => "it is made of several components",
@@ -128,7 +130,8 @@ impl Walk {
         match payload {
             Payload::Version { encoding, .. } => self.open.push(encoding),
             Payload::End(_) => drop(self.open.pop()),
-            // Toolchains nest components that only give names to functions. One with code has handles of its own.
+            // Toolchains nest components that only rename functions, which is harmless. A nested component with code
+            // has its own handle table, which an image would miss.
             Payload::InstanceSection(_) | Payload::ComponentCanonicalSection(_) if !is_outer => {
                 self.obstacle = Some(Obstacle::Nested);
             }
@@ -205,10 +208,13 @@ impl Walk {
     /// Returns true if a handle could leave the guest's table without notice. The engine treats `own` and `borrow` as
     /// interchangeable, and does not report a handle that the guest gives away or has only borrowed.
     fn hides_handles(&self, types: TypesRef<'_>) -> bool {
-        let takes = |function: ComponentFuncTypeId, is: fn(&ComponentDefinedType) -> bool| {
-            let mut params = types[function].params.iter();
-            params.any(|(_, ty)| matches!(ty, ComponentValType::Type(ty) if is(&types[*ty])))
-        };
+        let has_parameter =
+            |function: ComponentFuncTypeId, predicate: fn(&ComponentDefinedType) -> bool| {
+                let mut params = types[function].params.iter();
+                params.any(
+                    |(_, ty)| matches!(ty, ComponentValType::Type(ty) if predicate(&types[*ty])),
+                )
+            };
         let instances = self
             .imported
             .iter()
@@ -219,10 +225,10 @@ impl Walk {
             .iter()
             .map(|index| types.component_any_type_at(*index));
         let is_own = |ty: &_| matches!(ty, &ComponentDefinedType::Own(_));
-        let is_lent = |ty: &_| matches!(ty, &ComponentDefinedType::Borrow(_));
+        let is_borrow = |ty: &_| matches!(ty, &ComponentDefinedType::Borrow(_));
         imports
-            .any(|item| matches!(item.ty, ComponentEntityType::Func(item) if takes(item, is_own)))
-            || lifted.any(|ty| matches!(ty, ComponentAnyTypeId::Func(ty) if takes(ty, is_lent)))
+            .any(|item| matches!(item.ty, ComponentEntityType::Func(item) if has_parameter(item, is_own)))
+            || lifted.any(|ty| matches!(ty, ComponentAnyTypeId::Func(ty) if has_parameter(ty, is_borrow)))
     }
 
     fn end(&mut self, types: TypesRef<'_>) {

@@ -52,10 +52,10 @@ fn define_trap(
     match ty {
         ComponentItem::ComponentFunc(function) => {
             let name = format!("{interface}#{item}");
-            let mut left = MAX_TYPES;
+            let mut remaining_types = MAX_TYPES;
             if function
                 .params()
-                .any(|(_, ty)| lists_flags(&ty, false, &mut left))
+                .any(|(_, ty)| has_flags_in_list(&ty, false, &mut remaining_types))
             {
                 bail!("{name} takes a list of flags, or types that are too complex");
             }
@@ -77,30 +77,31 @@ const MAX_TYPES: u32 = 10_000;
 /// Returns true if a type has flags inside a list, or is too complex. Before any call, even to a trapping stub, the
 /// engine allocates a string per set flag but counts only the name's length. A plugin could thus allocate fifty times
 /// its own memory. No WASI function takes such a list.
-fn lists_flags(ty: &Type, in_list: bool, left: &mut u32) -> bool {
-    *left = left.saturating_sub(1);
-    if *left == 0 {
+fn has_flags_in_list(ty: &Type, in_list: bool, remaining_types: &mut u32) -> bool {
+    *remaining_types = remaining_types.saturating_sub(1);
+    if *remaining_types == 0 {
         return true;
     }
-    let mut within = |ty: &Type| lists_flags(ty, in_list, left);
+    let mut check_nested = |ty: &Type| has_flags_in_list(ty, in_list, remaining_types);
     match ty {
         Type::Flags(_) => in_list,
-        Type::List(list) => lists_flags(&list.ty(), true, left),
-        Type::FixedLengthList(list) => lists_flags(&list.ty(), true, left),
+        Type::List(list) => has_flags_in_list(&list.ty(), true, remaining_types),
+        Type::FixedLengthList(list) => has_flags_in_list(&list.ty(), true, remaining_types),
         Type::Map(map) => {
-            lists_flags(&map.key(), true, left) || lists_flags(&map.value(), true, left)
+            has_flags_in_list(&map.key(), true, remaining_types)
+                || has_flags_in_list(&map.value(), true, remaining_types)
         }
-        Type::Record(record) => record.fields().any(|field| within(&field.ty)),
-        Type::Tuple(tuple) => tuple.types().any(|ty| within(&ty)),
+        Type::Record(record) => record.fields().any(|field| check_nested(&field.ty)),
+        Type::Tuple(tuple) => tuple.types().any(|ty| check_nested(&ty)),
         Type::Variant(variant) => variant
             .cases()
             .filter_map(|case| case.ty)
-            .any(|ty| within(&ty)),
-        Type::Option(option) => within(&option.ty()),
+            .any(|ty| check_nested(&ty)),
+        Type::Option(option) => check_nested(&option.ty()),
         Type::Result(result) => [result.ok(), result.err()]
             .into_iter()
             .flatten()
-            .any(|ty| within(&ty)),
+            .any(|ty| check_nested(&ty)),
         _ => false,
     }
 }

@@ -140,12 +140,12 @@ fn scan_index(
 }
 
 impl Scan {
-    /// Passes the scanned key, the row's key and the row to `take`, which returns the fuel for its own work.
+    /// Passes the scanned key, the row's key and the row to `on_row`, which returns the fuel for its own work.
     /// Returns whether the page is full.
     fn run(
         &self,
         store: &mut Context<'_>,
-        mut take: impl FnMut(&[u8], &[u8], &Row) -> u64,
+        mut on_row: impl FnMut(&[u8], &[u8], &Row) -> u64,
     ) -> Result<bool> {
         let index_name = self.index.as_ref().map_or("", |index| &index.table);
         let bounds = (self.start.len() + self.end.len()) as u64;
@@ -166,7 +166,7 @@ impl Scan {
         let (mut count, mut bytes, mut fuel, mut is_full) = (0, 0, 0, false);
         let mut visit = |entry: &[u8], key: &[u8], row: &Row| {
             let size = ROW_HEADER_BYTES + entry.len() + row.value().len();
-            fuel += row_fuel + size as u64 + take(entry, key, row);
+            fuel += row_fuel + size as u64 + on_row(entry, key, row);
             (count, bytes) = (count + 1, bytes + size);
             is_full = count == self.limit || bytes >= SCAN_BYTES;
             // Each lookup may read the disk, so the scan stops as soon as the guest cannot pay.

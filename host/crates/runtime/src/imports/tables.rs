@@ -32,10 +32,10 @@ pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
 }
 
 fn get(mut store: Context<'_>, (table, key): (List, List)) -> Result<(Vec<u8>,)> {
-    let table = begin(&mut store, &table, key.len() as u64)?;
+    let table = charge_call(&mut store, &table, key.len() as u64)?;
     let key = key.as_le_slice(&store).to_vec();
     let row = readable_table(store.data_mut(), &table)?.get(&table, &key)?;
-    answer(
+    charge_result(
         &mut store,
         row.map_or_else(Vec::new, |row| row.as_bytes().to_vec()),
         0,
@@ -47,7 +47,7 @@ fn put(
     (table, key, version, value): (List, List, u32, List),
 ) -> Result<()> {
     let bytes = key.len() as u64 + value.len() as u64;
-    let table = begin(&mut store, &table, WRITTEN_BYTE_FUEL * bytes)?;
+    let table = charge_call(&mut store, &table, WRITTEN_BYTE_FUEL * bytes)?;
     let key = key.as_le_slice(&store).to_vec();
     let row = Row::new(version, value.as_le_slice(&store));
     put_row(store.data_mut(), &table, &key, row)
@@ -64,22 +64,22 @@ pub(super) fn put_row(data: &mut Data, table: &str, key: &[u8], row: Row) -> Res
 }
 
 fn remove(mut store: Context<'_>, (table, key): (List, List)) -> Result<(bool,)> {
-    let table = begin(&mut store, &table, WRITTEN_BYTE_FUEL * key.len() as u64)?;
+    let table = charge_call(&mut store, &table, WRITTEN_BYTE_FUEL * key.len() as u64)?;
     let key = key.as_le_slice(&store).to_vec();
     Ok((remove_row(store.data_mut(), &table, &key)?,))
 }
 
 pub(super) fn remove_row(data: &mut Data, table: &str, key: &[u8]) -> Result<bool> {
-    let was_there = writable_rows(data)?.remove(table, key)?;
+    let existed = writable_rows(data)?.remove(table, key)?;
     data.count_rows()?;
-    Ok(was_there)
+    Ok(existed)
 }
 
 fn scan(
     mut store: Context<'_>,
-    (table, start, end, is_reverse, most): (List, List, List, bool, u32),
+    (table, start, end, is_reverse, max_rows): (List, List, List, bool, u32),
 ) -> Result<(Vec<u8>,)> {
-    let table = begin(&mut store, &table, start.len() as u64 + end.len() as u64)?;
+    let table = charge_call(&mut store, &table, start.len() as u64 + end.len() as u64)?;
     let [start, end] = [start, end].map(|bound| bound.as_le_slice(&store).to_vec());
     let range = Range {
         start: &start,
@@ -87,23 +87,23 @@ fn scan(
         is_reverse,
     };
     let (rows, mut bytes, mut count) = (readable_table(store.data_mut(), &table)?, Vec::new(), 0);
-    if most > 0 {
+    if max_rows > 0 {
         rows.scan(&table, range, &mut |key, row| {
             append_row(&mut bytes, key, row);
             count += 1;
-            count < most && bytes.len() < SCAN_BYTES
+            count < max_rows && bytes.len() < SCAN_BYTES
         })?;
     }
-    answer(&mut store, bytes, count.into())
+    charge_result(&mut store, bytes, count.into())
 }
 
 fn count(mut store: Context<'_>, (table,): (List,)) -> Result<(u64,)> {
-    let table = begin(&mut store, &table, 0)?;
+    let table = charge_call(&mut store, &table, 0)?;
     Ok((readable_table(store.data_mut(), &table)?.count(&table),))
 }
 
 fn clear(mut store: Context<'_>, (table,): (List,)) -> Result<()> {
-    let table = begin(&mut store, &table, 0)?;
+    let table = charge_call(&mut store, &table, 0)?;
     writable_rows(store.data_mut())?.clear(&table);
     Ok(store.data_mut().count_rows()?)
 }
@@ -124,11 +124,11 @@ fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
             bytes.extend(rows.to_le_bytes());
         }
     }
-    answer(&mut store, bytes, summary.tables.len() as u64)
+    charge_result(&mut store, bytes, summary.tables.len() as u64)
 }
 
 /// Charges for a call and returns its table's name. An invalid name becomes empty, which matches no table.
-fn begin(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
+fn charge_call(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
     charge(store, CALL_FUEL + fuel)?;
     let name = Some(table.as_le_slice(&*store)).filter(|name| name.len() <= MAX_NAME_BYTES);
     let name = name.and_then(|name| str::from_utf8(name).ok());
@@ -143,7 +143,7 @@ pub(super) fn table_name(name: &str) -> &str {
     }
 }
 
-fn answer(store: &mut Context<'_>, bytes: Vec<u8>, rows: u64) -> Result<(Vec<u8>,)> {
+fn charge_result(store: &mut Context<'_>, bytes: Vec<u8>, rows: u64) -> Result<(Vec<u8>,)> {
     charge(store, bytes.len() as u64 + rows * SCANNED_ROW_FUEL)?;
     Ok((bytes,))
 }

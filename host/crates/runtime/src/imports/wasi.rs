@@ -73,18 +73,18 @@ pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
     output(&mut linker.instance("wasi:io/streams@0.2.0")?)?;
     linker.allow_shadowing(false);
     clocks(linker)?;
-    randoms(linker)
+    define_random(linker)
 }
 
 fn process(linker: &mut Linker<Data>) -> Result<()> {
     let mut environment = linker.instance("wasi:cli/environment@0.2.0")?;
-    answer(&mut environment, "get-environment", |_| {
+    define_function(&mut environment, "get-environment", |_| {
         Ok(Vec::<(String, String)>::new())
     })?;
-    answer(&mut environment, "get-arguments", |_| {
+    define_function(&mut environment, "get-arguments", |_| {
         Ok(Vec::<String>::new())
     })?;
-    answer(&mut environment, "initial-cwd", |_| Ok(None::<String>))?;
+    define_function(&mut environment, "initial-cwd", |_| Ok(None::<String>))?;
     linker.instance("wasi:cli/exit@0.2.0")?.func_wrap(
         "exit",
         |_: Context<'_>, _: (Result<(), ()>,)| -> Result<()> {
@@ -92,28 +92,28 @@ fn process(linker: &mut Linker<Data>) -> Result<()> {
         },
     )?;
     let mut stdin = linker.instance("wasi:cli/stdin@0.2.0")?;
-    answer(&mut stdin, "get-stdin", |store| {
+    define_function(&mut stdin, "get-stdin", |store| {
         Ok(store
             .data_mut()
             .handles
             .allocate::<InputStream>(Kind::Stdin))
     })?;
     let mut stdout = linker.instance("wasi:cli/stdout@0.2.0")?;
-    answer(&mut stdout, "get-stdout", |store| {
+    define_function(&mut stdout, "get-stdout", |store| {
         Ok(store
             .data_mut()
             .handles
             .allocate::<OutputStream>(Kind::Stdout))
     })?;
     let mut stderr = linker.instance("wasi:cli/stderr@0.2.0")?;
-    answer(&mut stderr, "get-stderr", |store| {
+    define_function(&mut stderr, "get-stderr", |store| {
         Ok(store
             .data_mut()
             .handles
             .allocate::<OutputStream>(Kind::Stderr))
     })?;
     let mut preopens = linker.instance("wasi:filesystem/preopens@0.2.0")?;
-    answer(&mut preopens, "get-directories", |_| {
+    define_function(&mut preopens, "get-directories", |_| {
         Ok(Vec::<(Resource<Unavailable>, String)>::new())
     })
 }
@@ -132,15 +132,15 @@ fn terminals(linker: &mut Linker<Data>) -> Result<()> {
         release,
     )?;
     let mut stdin = linker.instance("wasi:cli/terminal-stdin@0.2.0")?;
-    answer(&mut stdin, "get-terminal-stdin", |_| {
+    define_function(&mut stdin, "get-terminal-stdin", |_| {
         Ok(None::<Resource<TerminalInput>>)
     })?;
     let mut stdout = linker.instance("wasi:cli/terminal-stdout@0.2.0")?;
-    answer(&mut stdout, "get-terminal-stdout", |_| {
+    define_function(&mut stdout, "get-terminal-stdout", |_| {
         Ok(None::<Resource<TerminalOutput>>)
     })?;
     let mut stderr = linker.instance("wasi:cli/terminal-stderr@0.2.0")?;
-    answer(&mut stderr, "get-terminal-stderr", |_| {
+    define_function(&mut stderr, "get-terminal-stderr", |_| {
         Ok(None::<Resource<TerminalOutput>>)
     })
 }
@@ -148,12 +148,12 @@ fn terminals(linker: &mut Linker<Data>) -> Result<()> {
 fn io(linker: &mut Linker<Data>) -> Result<()> {
     let mut error = linker.instance("wasi:io/error@0.2.0")?;
     error.resource("error", ResourceType::host::<IoError>(), release)?;
-    on::<IoError, _>(&mut error, "[method]error.to-debug-string", |_| {
+    define_method::<IoError, _>(&mut error, "[method]error.to-debug-string", |_| {
         Ok(String::new())
     })?;
     let mut poll = linker.instance("wasi:io/poll@0.2.0")?;
     poll.resource("pollable", ResourceType::host::<Pollable>(), release)?;
-    on::<Pollable, _>(&mut poll, "[method]pollable.ready", |_| Ok(true))?;
+    define_method::<Pollable, _>(&mut poll, "[method]pollable.ready", |_| Ok(true))?;
     poll.func_wrap(
         "[method]pollable.block",
         |mut store: Context<'_>, _: (Resource<Pollable>,)| charge(&mut store, 0),
@@ -194,7 +194,7 @@ fn input(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
             },
         )?;
     }
-    on::<InputStream, _>(streams, "[method]input-stream.subscribe", |store| {
+    define_method::<InputStream, _>(streams, "[method]input-stream.subscribe", |store| {
         Ok(store
             .data_mut()
             .handles
@@ -208,7 +208,7 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
         ResourceType::host::<OutputStream>(),
         release,
     )?;
-    on::<OutputStream, _>(streams, "[method]output-stream.check-write", |_| {
+    define_method::<OutputStream, _>(streams, "[method]output-stream.check-write", |_| {
         Ok(Ok::<_, StreamError>(WRITE_PERMIT))
     })?;
     for name in [
@@ -230,7 +230,7 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
         "[method]output-stream.flush",
         "[method]output-stream.blocking-flush",
     ] {
-        on::<OutputStream, _>(streams, name, |_| Ok(Ok::<(), StreamError>(())))?;
+        define_method::<OutputStream, _>(streams, name, |_| Ok(Ok::<(), StreamError>(())))?;
     }
     for name in [
         "[method]output-stream.write-zeroes",
@@ -256,7 +256,7 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
             },
         )?;
     }
-    on::<OutputStream, _>(streams, "[method]output-stream.subscribe", |store| {
+    define_method::<OutputStream, _>(streams, "[method]output-stream.subscribe", |store| {
         Ok(store
             .data_mut()
             .handles
@@ -267,27 +267,27 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
 fn clocks(linker: &mut Linker<Data>) -> Result<()> {
     const NANOS: u64 = 1_000_000_000;
     let mut wall = linker.instance("wasi:clocks/wall-clock@0.2.0")?;
-    answer(&mut wall, "now", |store| {
+    define_function(&mut wall, "now", |store| {
         let time = store.data().environment.time;
         Ok(Datetime {
             seconds: time / NANOS,
             nanoseconds: (time % NANOS) as u32,
         })
     })?;
-    answer(&mut wall, "resolution", |_| {
+    define_function(&mut wall, "resolution", |_| {
         Ok(Datetime {
             seconds: 0,
             nanoseconds: 1,
         })
     })?;
     let mut monotonic = linker.instance("wasi:clocks/monotonic-clock@0.2.0")?;
-    answer(&mut monotonic, "now", |store| {
+    define_function(&mut monotonic, "now", |store| {
         let Data {
             environment, epoch, ..
         } = store.data();
         Ok(environment.time.max(epoch.first_moment))
     })?;
-    answer(&mut monotonic, "resolution", |_| Ok(1u64))?;
+    define_function(&mut monotonic, "resolution", |_| Ok(1u64))?;
     for name in ["subscribe-instant", "subscribe-duration"] {
         monotonic.func_wrap(name, |mut store: Context<'_>, _: (u64,)| {
             charge(&mut store, 0)?;
@@ -300,7 +300,7 @@ fn clocks(linker: &mut Linker<Data>) -> Result<()> {
     Ok(())
 }
 
-fn randoms(linker: &mut Linker<Data>) -> Result<()> {
+fn define_random(linker: &mut Linker<Data>) -> Result<()> {
     for (interface, bytes, integer) in [
         (
             "wasi:random/random@0.2.0",
@@ -324,7 +324,7 @@ fn randoms(linker: &mut Linker<Data>) -> Result<()> {
             }
             Ok((random(&mut store, len as u32)?,))
         })?;
-        answer(&mut instance, integer, |store| {
+        define_function(&mut instance, integer, |store| {
             charge(store, RANDOM_FUEL * 8)?;
             let mut bytes = [0; 8];
             store.data_mut().random.fill(&mut bytes);
@@ -333,11 +333,11 @@ fn randoms(linker: &mut Linker<Data>) -> Result<()> {
     }
     let mut seed = linker.instance("wasi:random/insecure-seed@0.2.0")?;
     // `wasi:random@0.2` returns a pair; a tuple as the only result needs its own tuple around.
-    answer(&mut seed, "insecure-seed", |_| Ok(INSECURE_SEED))
+    define_function(&mut seed, "insecure-seed", |_| Ok(INSECURE_SEED))
 }
 
 /// Defines a function without parameters.
-fn answer<R>(
+fn define_function<R>(
     instance: &mut LinkerInstance<'_, Data>,
     name: &str,
     value: impl Fn(&mut Context<'_>) -> Result<R> + Send + Sync + 'static,
@@ -352,7 +352,7 @@ where
 }
 
 /// Defines a method whose only parameter is its resource.
-fn on<T: 'static, R>(
+fn define_method<T: 'static, R>(
     instance: &mut LinkerInstance<'_, Data>,
     name: &str,
     value: impl Fn(&mut Context<'_>) -> Result<R> + Send + Sync + 'static,

@@ -13,7 +13,7 @@ pub(super) const RESERVED: &str = "AnyEvent Events MapOf OtherEvent";
 pub(super) const IMPORTS: [&str; 5] = ["bytes", "encoding/base64", "encoding/json", "math", "time"];
 
 /// Returns the converter for a format, or `None` if `encoding/json` already handles it.
-fn leaf(format: Format) -> Option<String> {
+fn scalar_form(format: Format) -> Option<String> {
     Some(match format {
         Format::Time(digits) => format!("asTime({digits})"),
         Format::SinceEpoch => "asSinceEpoch".into(),
@@ -43,19 +43,19 @@ impl Writer<'_> {
 
     pub(super) fn declarations(&self, file: &mut Scope<'_>) -> Vec<String> {
         let mut parts = self.events(file);
-        for (definition, own) in self.model.enums.iter().zip(&self.enums) {
+        for (definition, enum_name) in self.model.enums.iter().zip(&self.enums) {
             let names = file.take_all(
                 definition
                     .members
                     .iter()
-                    .map(|(name, _)| format!("{own}{}", member(name))),
+                    .map(|(name, _)| format!("{enum_name}{}", member(name))),
             );
             let members = names.iter().zip(&definition.members);
             let members = members.map(|(name, (_, value))| {
-                format!("const {name} {own} = {}\n", scalar(value, quoted))
+                format!("const {name} {enum_name} = {}\n", scalar(value, quoted))
             });
             parts.push(format!(
-                "type {own} {}\n\n{}",
+                "type {enum_name} {}\n\n{}",
                 self.annotation(&definition.plain, false),
                 joined(members, "")
             ));
@@ -102,7 +102,7 @@ impl Writer<'_> {
     pub(super) fn form(&self, shape: &Shape) -> Option<String> {
         let or_nil = |form: Option<String>| form.unwrap_or_else(|| "nil".into());
         match shape {
-            Shape::Native(format) => leaf(*format),
+            Shape::Native(format) => scalar_form(*format),
             Shape::List(item) | Shape::Set(item) => Some(format!("asList({})", self.form(item)?)),
             Shape::Map(value) => Some(format!("asMap(nil, {})", self.form(value)?)),
             Shape::Keyed(key, value) => match (self.key_form(key), self.form(value)) {

@@ -71,7 +71,7 @@ impl<'a> OutgoingTransfer<'a> {
                 .take()
                 .expect("invariant: each iteration puts the source back");
             let read = read_chunk(from, seek.then_some(offset), wanted).await;
-            let (back, data) = match read {
+            let (returned_source, data) = match read {
                 Ok(read) => read,
                 Err(error) => {
                     // Reset the stream, or the receiver would mistake its end for the end of the data.
@@ -79,7 +79,7 @@ impl<'a> OutgoingTransfer<'a> {
                     return Err(BulkError::Source(error).into());
                 }
             };
-            source = Some((back, false));
+            source = Some((returned_source, false));
             let count = data.len();
             self.write(data, began).await?;
             bytes += count as u64;
@@ -92,12 +92,12 @@ impl<'a> OutgoingTransfer<'a> {
     async fn write(&mut self, data: Bytes, began: Instant) -> Result<(), SendError> {
         let count = data.len();
         let chunk = chunk::encode(&data, self.shared.limits.compress);
-        let wire = chunk.len();
-        self.shared.throttle.take(wire).await;
+        let wire_bytes = chunk.len();
+        self.shared.throttle.take(wire_bytes).await;
         write(self.shared, self.stream, chunk).await?;
         self.shared.counters.bulk_bytes_sent.add(count);
         if let Some(peer) = &self.peer {
-            peer.counters.bulk_sent.chunk(count, wire, began);
+            peer.counters.bulk_sent.chunk(count, wire_bytes, began);
         }
         Ok(())
     }

@@ -53,13 +53,14 @@ async fn serve(
     match kind[0] {
         SEND => {
             let length = read_number(limit, &mut recv).await?;
-            let (answer, accepted) = oneshot::channel();
+            let (answer, start_offset) = oneshot::channel();
             let reader = BulkReader::new(shared, from, recv, length, Start::Answered(answer));
             let mut answer = shared.handler.bulk(from, header, reader);
+            // The handler either replies without reading the data, or first chooses the offset at which to start.
             let answer = tokio::select! {
                 biased;
                 answer = &mut answer => answer,
-                Ok(offset) = accepted => {
+                Ok(offset) = start_offset => {
                     let go = [&[GO][..], &offset.to_le_bytes()].concat();
                     with_stall_timeout(limit, send.write_all(&go)).await?;
                     answer.await

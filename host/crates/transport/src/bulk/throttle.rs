@@ -16,14 +16,14 @@ pub(crate) struct Throttle {
     /// Bytes per second; zero means no limit.
     rate: watch::Sender<u64>,
     /// The earliest time at which the next chunk may be sent.
-    paid_at: Mutex<Option<Instant>>,
+    next_send_at: Mutex<Option<Instant>>,
 }
 
 impl Throttle {
     pub(crate) fn new(rate: u64) -> Self {
         let throttle = Self {
             rate: watch::Sender::new(0),
-            paid_at: Mutex::default(),
+            next_send_at: Mutex::default(),
         };
         throttle.set(rate);
         throttle
@@ -36,7 +36,7 @@ impl Throttle {
         } else {
             rate.max(MIN_BULK_RATE)
         };
-        *self.paid_at.lock().expect("the mutex is not poisoned") = None;
+        *self.next_send_at.lock().expect("the mutex is not poisoned") = None;
         self.rate.send_replace(rate);
     }
 
@@ -75,9 +75,9 @@ impl Throttle {
             return None;
         }
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        let mut paid_at = self.paid_at.lock().expect("the mutex is not poisoned");
-        let begin = paid_at.map_or(now, |at| at.max(now));
-        *paid_at = Some(begin + cost);
+        let mut next_send_at = self.next_send_at.lock().expect("the mutex is not poisoned");
+        let begin = next_send_at.map_or(now, |at| at.max(now));
+        *next_send_at = Some(begin + cost);
         (begin > now).then_some(begin)
     }
 }

@@ -61,19 +61,19 @@ impl Previous {
 }
 
 pub(super) fn put(out: &mut BytesMut, previous: &mut Previous, envelope: &Envelope) {
-    let next = envelope.group == previous.next_group();
+    let is_next_group = envelope.group == previous.next_group();
     let same_replicas = (envelope.from, envelope.to) == (previous.from, previous.to);
     let same_term = envelope.term == previous.term;
     let mut head = write::tag_of(&envelope.message);
-    for (is, bit) in [
-        (next, NEXT_GROUP),
+    for (is_set, bit) in [
+        (is_next_group, NEXT_GROUP),
         (same_replicas, SAME_REPLICAS),
         (same_term, SAME_TERM),
     ] {
-        head |= if is { bit } else { 0 };
+        head |= if is_set { bit } else { 0 };
     }
     out.put_u8(head);
-    if !next {
+    if !is_next_group {
         varint::put(out, envelope.group.0);
     }
     if !same_replicas {
@@ -124,10 +124,10 @@ pub(super) fn read(reader: &mut Reader, previous: &mut Previous) -> Result<Envel
 /// Refuses a value that should have been left out.
 fn reject_redundant<T: PartialEq>(
     value: T,
-    unsaid: T,
+    implied: T,
     field: &'static str,
 ) -> Result<T, CodecError> {
-    match value == unsaid {
+    match value == implied {
         true => Err(CodecError::Redundant { field }),
         false => Ok(value),
     }

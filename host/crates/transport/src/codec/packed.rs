@@ -33,7 +33,7 @@ impl Compressor {
     /// Appends `batch` to `out` in compressed form, if that saves something. Returns whether it
     /// did.
     pub(crate) fn pack(&mut self, batch: &[u8], out: &mut BytesMut) -> bool {
-        if !self.wants(batch.len()) {
+        if !self.should_try(batch.len()) {
             return false;
         }
         if pack(batch, out) {
@@ -46,7 +46,7 @@ impl Compressor {
         false
     }
 
-    fn wants(&mut self, bytes: usize) -> bool {
+    fn should_try(&mut self, bytes: usize) -> bool {
         if bytes < COMPRESS_ABOVE_BYTES {
             return false;
         }
@@ -59,12 +59,12 @@ impl Compressor {
 /// Appends the compressed form, if it is worth it.
 fn pack(batch: &[u8], out: &mut BytesMut) -> bool {
     let block = lz4_flex::block::compress(batch);
-    let worth =
+    let is_worthwhile =
         block.len() + 1 + varint::MAX_BYTES < batch.len() - batch.len() / MIN_SAVING_DIVISOR;
-    if worth {
+    if is_worthwhile {
         put(batch, &block, out);
     }
-    worth
+    is_worthwhile
 }
 
 fn put(batch: &[u8], block: &[u8], out: &mut BytesMut) {

@@ -13,20 +13,23 @@ pub(super) const COPY_OVERHEAD: usize = 32;
 pub(super) struct Reader {
     rest: Bytes,
     /// The remaining memory budget in bytes.
-    room: usize,
+    memory_budget: usize,
 }
 
 impl Reader {
     pub(super) fn new(batch: Bytes) -> Self {
-        let room = MAX_BATCH_MEMORY_BYTES.saturating_sub(batch.len());
-        Self { rest: batch, room }
+        let memory_budget = MAX_BATCH_MEMORY_BYTES.saturating_sub(batch.len());
+        Self {
+            rest: batch,
+            memory_budget,
+        }
     }
 
     /// Charges `bytes` to the memory budget. Call this before allocating.
     pub(super) fn take(&mut self, field: &'static str, bytes: usize) -> Result<(), CodecError> {
-        match self.room.checked_sub(bytes) {
-            Some(room) => {
-                self.room = room;
+        match self.memory_budget.checked_sub(bytes) {
+            Some(memory_budget) => {
+                self.memory_budget = memory_budget;
                 Ok(())
             }
             None => Err(CodecError::Memory { field }),

@@ -56,10 +56,10 @@ const CONFIGURATION: usize = 6 * varint::MAX_BYTES + 1;
 /// Checks that a full frame cannot exceed the receiver's memory limit. Including its wire bytes, no element may need
 /// more than [`MEMORY_PER_WEIGHT`] bytes of memory per byte of weight.
 const _: () = {
-    let room = MEMORY_PER_WEIGHT - 1;
-    assert!(size_of::<Envelope>() <= room * (ADDRESS + FIXED));
-    assert!(size_of::<Entry>() + COPY_OVERHEAD <= room * PER_ENTRY);
-    assert!(REPLICA_BYTES <= room * PER_REPLICA);
+    let spare_factor = MEMORY_PER_WEIGHT - 1;
+    assert!(size_of::<Envelope>() <= spare_factor * (ADDRESS + FIXED));
+    assert!(size_of::<Entry>() + COPY_OVERHEAD <= spare_factor * PER_ENTRY);
+    assert!(REPLICA_BYTES <= spare_factor * PER_REPLICA);
 };
 
 /// Returns an upper bound on the encoded size of an envelope. Queue limits use this measure.
@@ -70,13 +70,13 @@ pub fn weight(envelope: &Envelope) -> usize {
             .map(|entry| entry.payload.len() + PER_ENTRY)
             .sum(),
         Message::Snapshot { meta } => {
-            let of = &meta.configuration;
+            let members = &meta.configuration;
             let sets = [
-                &of.voters,
-                &of.outgoing,
-                &of.learners,
-                &of.learners_next,
-                &of.witnesses,
+                &members.voters,
+                &members.outgoing,
+                &members.learners,
+                &members.learners_next,
+                &members.witnesses,
             ];
             let replicas: usize = sets.iter().map(|set| set.len()).sum();
             CONFIGURATION + replicas * PER_REPLICA
@@ -97,10 +97,12 @@ pub(super) fn tag_of(message: &Message) -> u8 {
         Message::AppendReply(AppendOutcome::Rejected { .. }) => tag::REJECTED,
         Message::Heartbeat { lease: false, .. } => tag::HEARTBEAT,
         Message::Heartbeat { lease: true, .. } => tag::LEASE_HEARTBEAT,
-        Message::HeartbeatReply { hold, priority, .. } => match is_plain(*hold, *priority) {
-            true => tag::HEARTBEAT_REPLY,
-            false => tag::HEARTBEAT_PROMISE,
-        },
+        Message::HeartbeatReply { hold, priority, .. } => {
+            match fits_short_reply(*hold, *priority) {
+                true => tag::HEARTBEAT_REPLY,
+                false => tag::HEARTBEAT_PROMISE,
+            }
+        }
         Message::Snapshot { .. } => tag::SNAPSHOT,
         Message::Quiesce { .. } => tag::QUIESCE,
         Message::TimeoutNow => tag::TIMEOUT_NOW,
@@ -147,7 +149,7 @@ pub(super) fn fields(out: &mut BytesMut, message: &Message) {
             priority,
         } => {
             put(out, *round);
-            if !is_plain(*hold, *priority) {
+            if !fits_short_reply(*hold, *priority) {
                 put(out, u64::try_from(hold.as_micros()).unwrap_or(u64::MAX));
                 out.put_u8(*priority);
             }
@@ -169,7 +171,7 @@ pub(super) fn fields(out: &mut BytesMut, message: &Message) {
 }
 
 /// Returns whether a heartbeat reply fits the short form: no promise and the default priority.
-fn is_plain(hold: Duration, priority: u8) -> bool {
+fn fits_short_reply(hold: Duration, priority: u8) -> bool {
     hold.is_zero() && priority == DEFAULT_PRIORITY
 }
 

@@ -145,17 +145,17 @@ impl Authority {
         names: &[String],
         is_disputed: bool,
     ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), IdentityError> {
-        let (own, now) = (Validity::of(&self.cert_pem)?, self.now());
-        let (begins, ends) = match is_disputed || !own.covers(now) {
-            true => (own.begins, own.ends),
-            false => (own.begins.max(now - SERVER_BACKDATING), now),
+        let (authority_validity, now) = (Validity::of(&self.cert_pem)?, self.now());
+        let (begins, ends) = match is_disputed || !authority_validity.covers(now) {
+            true => (authority_validity.begins, authority_validity.ends),
+            false => (authority_validity.begins.max(now - SERVER_BACKDATING), now),
         };
         let name = Name::authority(&self.cluster);
-        let reached = CertificateParams::new(names.to_vec());
-        let reached = reached.map_err(|error| cannot_issue(&name, &error))?;
+        let host_params = CertificateParams::new(names.to_vec());
+        let host_params = host_params.map_err(|error| cannot_issue(&name, &error))?;
         let key = generate_key(&name)?;
         let certificate = self.sign(&name, &key, |params| {
-            params.subject_alt_names = reached.subject_alt_names;
+            params.subject_alt_names = host_params.subject_alt_names;
             params.not_before = params.not_before.min(begins.into());
             params.not_after = ends.max(now + SERVER_VALIDITY).into();
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -184,11 +184,13 @@ impl Authority {
     ) -> Result<String, IdentityError> {
         let name = Name::node(&self.cluster, node);
         let key = request::public_key_of(csr)?;
-        let reached = CertificateParams::new(hosts.to_vec());
-        let reached = reached.map_err(|error| cannot_issue(&name, &error))?;
+        let host_params = CertificateParams::new(hosts.to_vec());
+        let host_params = host_params.map_err(|error| cannot_issue(&name, &error))?;
         self.sign(&name, &key, |params| {
             node_purpose(params);
-            params.subject_alt_names.extend(reached.subject_alt_names);
+            params
+                .subject_alt_names
+                .extend(host_params.subject_alt_names);
         })
     }
 
@@ -207,14 +209,19 @@ impl Authority {
             });
         }
         if !is_signed_by(certificate, &self.cert_pem)? {
-            return Err(cannot_issue(&name, &"the existing certificate was signed by another authority"));
+            return Err(cannot_issue(
+                &name,
+                &"the existing certificate was signed by another authority",
+            ));
         }
         let old = Validity::of(certificate)?;
-        let reached = CertificateParams::new(hosts_of(&parsed)?);
-        let reached = reached.map_err(|error| cannot_issue(&name, &error))?;
+        let host_params = CertificateParams::new(hosts_of(&parsed)?);
+        let host_params = host_params.map_err(|error| cannot_issue(&name, &error))?;
         self.sign(&name, &subject_key(&parsed)?, |params| {
             node_purpose(params);
-            params.subject_alt_names.extend(reached.subject_alt_names);
+            params
+                .subject_alt_names
+                .extend(host_params.subject_alt_names);
             params.not_before = params.not_before.min(old.begins.into());
             params.not_after = params.not_after.max(old.ends.into());
         })

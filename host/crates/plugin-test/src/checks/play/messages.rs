@@ -20,12 +20,13 @@ impl ScriptRunner<'_> {
     /// Starts a joined machine and returns whether that succeeded.
     pub(super) fn join(&mut self, step: &Step, join: &Join) -> Result<bool, Fault> {
         let call = step.call(Kind::Start, format!("join {}", join.name));
-        let own = self.machines[TESTED].lab;
+        let tested_lab = self.machines[TESTED].lab;
         let lab = join
             .file
             .as_ref()
-            .map_or(Some(own), |file| self.files.get(file));
-        let Some(lab) = lab.filter(|lab| lab.schema().is_some() && own.schema().is_some()) else {
+            .map_or(Some(tested_lab), |file| self.files.get(file));
+        let Some(lab) = lab.filter(|lab| lab.schema().is_some() && tested_lab.schema().is_some())
+        else {
             return Ok(self.reject(call, "A link needs machines with methods at both ends."));
         };
         match Machine::begin(lab, Some(join.clone())) {
@@ -47,7 +48,7 @@ impl ScriptRunner<'_> {
         };
         let outbox = self.machine().outbox();
         if outbox.is_overrun() {
-            return Ok(self.overrun(call));
+            return Ok(self.reject_overrun(call));
         }
         if outbox.oldest(&receipt.link).is_none() {
             let others = match Vec::from_iter(outbox.links()).join(", ") {
@@ -72,7 +73,7 @@ impl ScriptRunner<'_> {
             && let Some((from, to, sent)) = self.next_message()
         {
             if self.machines[from].outbox().is_overrun() {
-                return Ok(self.overrun(call));
+                return Ok(self.reject_overrun(call));
             }
             if count == MAX_DELIVERED {
                 let detail =
@@ -134,7 +135,7 @@ impl ScriptRunner<'_> {
         })
     }
 
-    fn overrun(&mut self, call: Call) -> bool {
+    fn reject_overrun(&mut self, call: Call) -> bool {
         let limit = MAX_BYTES >> 20;
         let why = format!(
             "The queued messages exceed the test's limit of {limit} MiB: answer or deliver them sooner."

@@ -21,14 +21,14 @@ const RETENTION: Duration = Duration::from_secs(10);
 const MAX_DISCARDED_PAGES: usize = 2048;
 
 /// The maximum number of page numbers in all batches, per page of memory.
-const NUMBERS_PER_PAGE: usize = 4;
+const MAX_LISTED_PER_PAGE: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     /// The batches, oldest first. A page may appear in several, and may no longer be a copy.
     batches: VecDeque<Batch>,
     /// The total number of page numbers in the batches.
-    numbers: usize,
+    listed_pages: usize,
 }
 
 /// The pages that were written before one freeze, in ascending order.
@@ -62,7 +62,7 @@ impl Copies {
             false => self.discard_some(is_old, changed),
         };
         if !pages.is_empty() {
-            self.numbers += pages.len();
+            self.listed_pages += pages.len();
             self.batches.push_back(Batch {
                 at,
                 generation,
@@ -77,13 +77,13 @@ impl Copies {
         is_old: impl Fn(&Batch) -> bool,
         changed: &[Generation],
     ) -> Vec<Range<usize>> {
-        let (mut unused, max_pages) = (Vec::new(), NUMBERS_PER_PAGE * changed.len());
+        let (mut unused, max_pages) = (Vec::new(), MAX_LISTED_PER_PAGE * changed.len());
         while unused.len() < MAX_DISCARDED_PAGES
             && let Some(batch) = self
                 .batches
-                .pop_front_if(|batch| is_old(batch) || self.numbers > max_pages)
+                .pop_front_if(|batch| is_old(batch) || self.listed_pages > max_pages)
         {
-            self.numbers -= batch.pages.len();
+            self.listed_pages -= batch.pages.len();
             let is_unused = |page: &usize| {
                 changed
                     .get(*page)
@@ -187,6 +187,6 @@ mod tests {
                 []
             );
         }
-        assert_eq!(copies.batches.len(), NUMBERS_PER_PAGE + 1);
+        assert_eq!(copies.batches.len(), MAX_LISTED_PER_PAGE + 1);
     }
 }

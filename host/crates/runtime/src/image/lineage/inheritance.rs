@@ -32,13 +32,13 @@ impl Lineage {
     pub(in crate::image) fn inherit(&self) -> (Vec<Memory>, Inheritance) {
         let mut users = self.users();
         let memories = std::mem::take(&mut users.left);
-        let is_left = |view: &mut View| {
+        let is_inherited = |view: &mut View| {
             memories
                 .iter()
                 .any(|memory| memory.address() == view.address)
         };
         let inheritance = Inheritance {
-            views: users.views.extract_if(.., is_left).collect(),
+            views: users.views.extract_if(.., is_inherited).collect(),
             generation: users.generation,
         };
         (memories, inheritance)
@@ -47,27 +47,34 @@ impl Lineage {
     /// Makes a fork's memory match the region, which is at `generation`. Returns its copies if writes are tracked.
     pub(super) fn sync_with_region(
         &self,
-        (at, memory): (usize, &mut Memory),
+        (memory_index, memory): (usize, &mut Memory),
         inheritance: &mut Inheritance,
         generation: Generation,
     ) -> io::Result<Option<Copies>> {
         let (inherited, size) = (memory.settle()?, memory.len() / PAGE_BYTES);
         let arena = self.region.arena();
         if !arena.shares() {
-            self.region
-                .read(page_number(at, 0), memory.bytes(bytes(&(0..size))))?;
+            self.region.read(
+                page_number(memory_index, 0),
+                memory.bytes(bytes(&(0..size))),
+            )?;
             return Ok(None);
         }
-        let is_its = |view: &&mut View| view.address == memory.address() && view.memory == at;
-        let view = inheritance.views.iter_mut().find(is_its);
+        let is_same_memory =
+            |view: &&mut View| view.address == memory.address() && view.memory == memory_index;
+        let view = inheritance.views.iter_mut().find(is_same_memory);
+        // After a later freeze, the inherited pages may be outdated, so none are reused.
         let view = view.filter(|_| inheritance.generation == generation);
         let (pages, copies) = view.map_or((0, None), |view| (view.pages, view.copies.take()));
         let end = pages.min(inherited.end / PAGE_BYTES);
-        let kept = end.min(inherited.start / PAGE_BYTES)..end;
-        self.restore_pages((at, memory), &kept, copies.is_some())?;
-        for pages in [0..kept.start, kept.end..size] {
-            self.region
-                .map(page_number(at, pages.start), memory, bytes(&pages))?;
+        let reused = end.min(inherited.start / PAGE_BYTES)..end;
+        self.restore_pages((memory_index, memory), &reused, copies.is_some())?;
+        for pages in [0..reused.start, reused.end..size] {
+            self.region.map(
+                page_number(memory_index, pages.start),
+                memory,
+                bytes(&pages),
+            )?;
             if copies.is_some() {
                 arena.track(memory, &pages)?;
             }
@@ -78,7 +85,7 @@ impl Lineage {
     /// Restores the written pages from the region. They stay private copies, because the replay rewrites most of them.
     fn restore_pages(
         &self,
-        (at, memory): (usize, &mut Memory),
+        (memory_index, memory): (usize, &mut Memory),
         pages: &Range<usize>,
         is_tracked: bool,
     ) -> io::Result<()> {
@@ -87,8 +94,10 @@ impl Lineage {
             false => self.region.arena().private_pages(memory, pages)?,
         };
         runs(&written, usize::MAX).try_for_each(|run| {
-            self.region
-                .read(page_number(at, run.start), memory.bytes(bytes(&run)))
+            self.region.read(
+                page_number(memory_index, run.start),
+                memory.bytes(bytes(&run)),
+            )
         })
     }
 }

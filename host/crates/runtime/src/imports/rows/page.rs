@@ -3,7 +3,7 @@
 use coracle_contract::catalog::key::write_plain_json;
 use wasmtime::component::{ComponentType, Lower};
 
-/// The mark of a value that has tags, but no shared objects.
+/// The marker line that an SDK stores before or after a JSON value that has type tags but no shared objects.
 const LEADING_MARK: &str = "{\"~#state\":1}\n";
 const TRAILING_MARK: &str = "\n{\"~#state\":1}";
 /// The first character that no Latin-1 key contains.
