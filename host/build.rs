@@ -1,32 +1,32 @@
-//! Finds out which commit is being built, for `coracle --version`, and lists the files of the console.
+//! Determines which commit is being built, for `coracle --version`, and lists the files of the console.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io, process::Command};
 
-/// Names the commit where the sources came without their history.
-const GIVEN: &str = "CORACLE_BUILD_COMMIT";
+/// The environment variable that specifies the commit when the sources have no git history.
+const COMMIT_VARIABLE: &str = "CORACLE_BUILD_COMMIT";
 
 /// `git archive` puts the commit here (`.gitattributes`).
-const ARCHIVED: &str = "$Format:%H$";
+const ARCHIVED_COMMIT: &str = "$Format:%H$";
 
-/// Digits of a commit that are shown.
-const DIGITS: usize = 7;
+/// The number of digits of the commit hash that the version shows.
+const COMMIT_DIGITS: usize = 7;
 
-/// The folder of the console's pages, and the endings of the files in it that are served.
+/// The console's directory, and the extensions of the files that are served.
 const PAGES: (&str, [&str; 4]) = ("ui", ["html", "js", "css", "svg"]);
 
 fn main() -> io::Result<()> {
-    println!("cargo::rerun-if-env-changed={GIVEN}");
+    println!("cargo::rerun-if-env-changed={COMMIT_VARIABLE}");
     println!("cargo::rerun-if-changed=build.rs");
-    let archived = || (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned());
-    let commit = env::var(GIVEN)
+    let archived = || (!ARCHIVED_COMMIT.starts_with('$')).then(|| ARCHIVED_COMMIT.to_owned());
+    let commit = env::var(COMMIT_VARIABLE)
         .ok()
         .or_else(archived)
-        .or_else(packaged)
-        .or_else(checked_out);
+        .or_else(packaged_commit)
+        .or_else(checked_out_commit);
     let commit: String = commit.map_or_else(
         || "unknown commit".into(),
-        |commit| commit.chars().take(DIGITS).collect(),
+        |commit| commit.chars().take(COMMIT_DIGITS).collect(),
     );
     println!("cargo::rustc-env=BUILT_FROM={commit}");
     list_pages()
@@ -34,16 +34,16 @@ fn main() -> io::Result<()> {
 
 /// Writes `pages.rs`: the name and the bytes of each file, sorted so that builds are reproducible.
 fn list_pages() -> io::Result<()> {
-    let (root, endings) = PAGES;
+    let (root, extensions) = PAGES;
     println!("cargo::rerun-if-changed={root}");
     let (mut folders, mut rows) = (vec![PathBuf::from(root)], Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
-            let ending = path.extension().unwrap_or_default();
+            let extension = path.extension().unwrap_or_default();
             if path.is_dir() {
                 folders.push(path);
-            } else if endings.iter().any(|it| ending == *it) {
+            } else if extensions.iter().any(|served| extension == *served) {
                 let name = format!("/{}", path.display());
                 let file = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), {name:?})");
                 rows.push(format!("({name:?}, include_bytes!({file})),\n"));
@@ -55,11 +55,11 @@ fn list_pages() -> io::Result<()> {
     fs::write(out.join("pages.rs"), format!("&[\n{}]", rows.concat()))
 }
 
-/// `cargo package` notes the commit in a file.
-fn packaged() -> Option<String> {
-    let noted = fs::read_to_string(".cargo_vcs_info.json").ok()?;
+/// Returns the commit that `cargo package` recorded, if the sources are from a package.
+fn packaged_commit() -> Option<String> {
+    let vcs_info = fs::read_to_string(".cargo_vcs_info.json").ok()?;
     Some(
-        noted
+        vcs_info
             .split_once("\"sha1\"")?
             .1
             .split('"')
@@ -68,12 +68,12 @@ fn packaged() -> Option<String> {
     )
 }
 
-fn checked_out() -> Option<String> {
+fn checked_out_commit() -> Option<String> {
     // Sources that were unpacked inside another repository must not name its commit.
     git(&["ls-files", "--error-unmatch", "build.rs"])?;
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
-        // A missing file counts as changed, and everything would be built again each time.
+        // Skip missing files, because cargo treats them as changed and would rebuild every time.
         let path = git(&["rev-parse", "--git-path", name]);
         if let Some(path) = path.filter(|path| Path::new(path).exists()) {
             println!("cargo::rerun-if-changed={path}");

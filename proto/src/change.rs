@@ -103,12 +103,17 @@ impl fmt::Display for ChangeRefusal {
             Self::NotJoint => write!(f, "the configuration is not joint"),
             Self::NoVoters => write!(f, "no voter would be left"),
             Self::OnlyWitnesses => write!(f, "witnesses alone would be a majority"),
-            Self::NeedsJoint => write!(f, "changing more than one voter requires a joint configuration"),
+            Self::NeedsJoint => write!(
+                f,
+                "changing more than one voter requires a joint configuration"
+            ),
             Self::Witness { node } => write!(
                 f,
                 "{node} cannot be converted to or from a witness; remove it first"
             ),
-            Self::MixedKinds => write!(f, "a witness must be added in a separate membership change"),
+            Self::MixedKinds => {
+                write!(f, "a witness must be added in a separate membership change")
+            }
             Self::TooMany => write!(f, "there would be too many members"),
             Self::Zones { needed } => write!(
                 f,

@@ -1,4 +1,4 @@
-//! Lossless JSON serialization of states, commands and results (docs/state-form.md).
+//! Lossless JSON serialization of states, commands and results (docs/reference/state-form.md).
 //!
 //! In a state, a value that JSON cannot represent is wrapped in a type tag, as in `{"~#float":"NaN"}`. The content of
 //! the tag is called the bare form. `serde_json` is used only to format strings and numbers, because the deserializer

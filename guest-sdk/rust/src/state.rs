@@ -116,7 +116,7 @@ fn strip_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a [
 }
 
 /// Parses a JSON state. If `reports` returns true, an error contains the machine-readable path of the unknown field
-/// instead of a message (docs/state-form.md).
+/// instead of a message (docs/reference/state-form.md).
 fn parse<T: DeserializeOwned>(bytes: &[u8], reports: fn() -> bool) -> Result<T, Error> {
     let text = str::from_utf8(bytes).map_err(incompatible)?;
     let (mut reader, state) = mark::reader(text).map_err(incompatible)?;

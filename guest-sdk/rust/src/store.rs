@@ -1,4 +1,4 @@
-//! Low-level ordered key-value tables, which the host stores on disk (docs/contract-tables.md).
+//! Low-level ordered key-value tables, which the host stores on disk (docs/reference/contract-tables.md).
 //!
 //! Most machines should use [`Table`](crate::Table) instead. Do not mix the two: an upgrade to a machine with `Table`
 //! fields is rejected while undeclared tables have rows.

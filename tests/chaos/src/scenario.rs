@@ -40,7 +40,8 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Returns true if the bank keeps its accounts in a table: with every other seed, and in some scenarios of each seed.
+    /// Returns true if the bank keeps its accounts in a table: with every other seed, and in some scenarios of each
+    /// seed.
     ///
     /// Faults by `strace` are meant for the syncs of the log, and would hit those of flushes.
     pub(crate) fn has_tables(&self, seed: u64) -> bool {

@@ -1,7 +1,7 @@
 //! Variables in the steps of cases, and the patterns that answers have to fit.
 //!
-//! In both, `"$name"` is the value of a variable, and `{"$text": N}` is a text of N letters. An object in a pattern names
-//! only the members that matter; an `error` always does. Further patterns:
+//! In both, `"$name"` is the value of a variable, and `{"$text": N}` is a text of N letters. An object in a pattern
+//! names only the members that matter; an `error` always does. Further patterns:
 //!
 //! | pattern | what fits it |
 //! |---|---|

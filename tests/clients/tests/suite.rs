@@ -1,7 +1,8 @@
 //! Takes each library through the files in `cases`. `CORACLE_CASE` keeps only the cases with this text in their title.
 //!
 //! A case begins with `== TITLE`, and has a runner and an fsm of the plugin `probe` to itself. Each further line is
-//! `VERB [JSON] [-> PATTERN]`: a step of the [runner](crate::runner) with its [pattern](crate::pattern), or one of these.
+//! `VERB [JSON] [-> PATTERN]`: a step of the [runner](crate::runner) with its [pattern](crate::pattern), or one of
+//! these.
 //!
 //! | line | meaning |
 //! |---|---|

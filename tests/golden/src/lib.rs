@@ -1,8 +1,8 @@
 //! Golden files: what each stored, replicated or sent format looks like, byte for byte.
 //!
-//! A file `golden/NAME.vN.hex` beside a crate's `src`, or the node's in `host`, has one line for each value of its test: a
-//! name, a space, and the value's bytes in hexadecimal digits. The tests fail if a value is written
-//! differently from its line, or if a line is read as another value.
+//! A file `golden/NAME.vN.hex` beside a crate's `src`, or the node's in `host`, has one line for each value of its
+//! test: a name, a space, and the value's bytes in hexadecimal digits. The tests fail if a value is written differently
+//! from its line, or if a line is read as another value.
 //!
 //! To replace the files on purpose, run the tests with `GOLDEN=write`; see `docs/internals/formats.md`.
 

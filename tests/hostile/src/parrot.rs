@@ -31,8 +31,8 @@ const CALLS: &str = r#"
       (i32.store (i32.const 40) (i32.load (i32.const 4101)))
       (call $ok))"#;
 
-/// A plugin that declares this schema, of at most 32 KiB. A command has a name of three letters and comes alone; its arguments are its
-/// result, and an event on the topic `said`. A query answers the arguments of the last command.
+/// A plugin that declares this schema, of at most 32 KiB. A command has a name of three letters and comes alone; its
+/// arguments are its result, and an event on the topic `said`. A query answers the arguments of the last command.
 pub fn parrot(schema: &str) -> String {
     let text = linked(METHODS, &[("declare", "(param i32 i32)")], "");
     let text = replaced(&text, "(func (export \"apply\")", "(func");

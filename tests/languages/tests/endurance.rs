@@ -1,4 +1,5 @@
-//! No SDK leaks: a machine whose state does not grow needs no more memory after ten million commands than after the first.
+//! No SDK leaks: a machine whose state does not grow needs no more memory after ten million commands than after the
+//! first.
 
 use std::fs;
 use std::time::{Duration, Instant};

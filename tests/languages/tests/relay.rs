@@ -5,7 +5,8 @@ use std::time::Duration;
 use coracle_it::{Cluster, Load};
 use coracle_languages::{LANGUAGES, Project};
 
-/// The script of `kv` is the suite of conformance: one file for all SDKs, with the bytes of each answer, refusal and snapshot.
+/// The script of `kv` is the suite of conformance: one file for all SDKs, with the bytes of each answer, refusal and
+/// snapshot.
 fn conforming(language: &str) -> Option<Project> {
     let project = Project::new("kv", language, "kv")?;
     let tested = project.coracle(&["test"]);

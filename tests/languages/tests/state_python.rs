@@ -1,5 +1,5 @@
-//! The state of a machine in Python comes back as it was saved. The SDK's own tests, which `templates` runs, try many more states
-//! without a cluster.
+//! The state of a machine in Python comes back as it was saved. The SDK's own tests, which `templates` runs, try many
+//! more states without a cluster.
 
 use std::fs;
 use std::path::Path;

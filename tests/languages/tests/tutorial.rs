@@ -1,4 +1,5 @@
-//! `docs/getting-started/tutorial.md` works as it stands: one shell writes its files and runs its commands, which print what it shows.
+//! `docs/getting-started/tutorial.md` works as it stands: one shell writes its files and runs its commands, which print
+//! what it shows.
 //!
 //! That shell has a network of its own, where the ports of the page are free. The program and the library of this
 //! repository stand in for the packages, whose installation `packaging/tests` tries.

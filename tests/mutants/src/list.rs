@@ -9,8 +9,8 @@
 //!         "vote == candidate" => "true"                     what stands there => what it says instead
 //! ```
 //!
-//! Both are expressions of one type, or statements that end in `;`. `cargo xtask mutants` builds a copy of the sources in
-//! which `vote == candidate` has become `(if crate::mutant("vote-twice") { true } else { vote == candidate })`. The
+//! Both are expressions of one type, or statements that end in `;`. `cargo xtask mutants` builds a copy of the sources
+//! in which `vote == candidate` has become `(if crate::mutant("vote-twice") { true } else { vote == candidate })`. The
 //! quoted text must stand in its file exactly once; spaces and line breaks do not count. A test of `xtask` says which
 //! entries no longer fit the sources.
 

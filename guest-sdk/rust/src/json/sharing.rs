@@ -85,8 +85,8 @@ fn address<T: ?Sized>(value: &T) -> Option<usize> {
         return None;
     }
     let mut pointer = std::ptr::from_ref(value).cast::<*const ()>();
-    // SAFETY: by its name and size `T` is one pointer, or a reference to something that begins with one. The object that
-    // is pointed to is not read.
+    // SAFETY: by its name and size `T` is one pointer, or a reference to something that begins with one. The object
+    // that is pointed to is not read.
     unsafe {
         if type_name::<T>().starts_with('&') {
             pointer = pointer.read().cast();

@@ -58,7 +58,9 @@ pub enum Error {
     Unreadable { file: String, reason: String },
     #[error("{0} is full: free space with `coracle backup prune`, or keep fewer backups")]
     Full(Location),
-    #[error("the credentials for {0} may not delete files: prune with credentials that have delete permission")]
+    #[error(
+        "the credentials for {0} may not delete files: prune with credentials that have delete permission"
+    )]
     MayNotDelete(Location),
     #[error(
         "nothing was removed, because the chunks that backup {id} needs cannot be determined: {reason}; fix that \

@@ -10,7 +10,8 @@ use crate::{Error, Hash, Inventory, Key};
 /// The format of repositories, and of manifests without rows and links.
 pub const FORMAT: u32 = 1;
 
-/// The format of a manifest with rows. Earlier releases must refuse it, or their prunes would remove the chunks of the rows.
+/// The format of a manifest with rows. Earlier releases must refuse it, or their prunes would remove the chunks of the
+/// rows.
 pub(crate) const ROWS_FORMAT: u32 = 2;
 
 /// The format of a manifest with links (message queues between fsms). Earlier releases must refuse it: they would drop

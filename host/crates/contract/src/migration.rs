@@ -172,8 +172,8 @@ impl Target<'_> {
         converter.end()
     }
 
-    /// A blocking conversion may use one command's fuel for each row, and the fuel of a restore for each MiB. Part of the
-    /// semantics.
+    /// A blocking conversion may use one command's fuel for each row, and the fuel of a restore for each MiB. Part of
+    /// the semantics.
     fn blocking_fuel(&self, rows: &Rows) -> u64 {
         let (limits, tables) = (&self.spec.limits, rows.summary().unwrap_or_default().tables);
         let for_rows = limits

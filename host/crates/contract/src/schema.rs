@@ -27,7 +27,8 @@ pub const ON_START: &str = "on_start";
 /// The timer method that the host calls with the members of the fsm's group, at first and after each change.
 pub const ON_MEMBERS: &str = "on_members";
 
-/// The timer method with which the SDKs of release 0.3.0 fill new indexes. The host calls it when it calls [`ON_START`].
+/// The timer method with which the SDKs of release 0.3.0 fill new indexes. The host calls it when it calls
+/// [`ON_START`].
 pub const FILL_INDEXES: &str = "coracle_fill_indexes";
 
 /// A plugin's description of its methods and events. Unknown members are ignored.

@@ -395,9 +395,9 @@ impl fmt::Debug for Engine {
     }
 }
 
-/// Returns all engine settings that affect a guest's results (docs/internals/design.md, "Determinism"). [`FEATURES`] selects the
-/// proposals. Other settings are explicit even where they match the default, so that an engine update cannot change
-/// them.
+/// Returns all engine settings that affect a guest's results (docs/internals/design.md, "Determinism"). [`FEATURES`]
+/// selects the proposals. Other settings are explicit even where they match the default, so that an engine update
+/// cannot change them.
 pub(crate) fn deterministic_config(epoch: &Epoch) -> Config {
     let costs = match epoch.fair_costs {
         true => fair(),

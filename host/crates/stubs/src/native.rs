@@ -1,4 +1,4 @@
-//! Recognizes the schema types that map to native types, such as times, UUIDs and enums (docs/contract.md).
+//! Recognizes the schema types that map to native types, such as times, UUIDs and enums (docs/reference/contract.md).
 
 use std::collections::BTreeSet;
 

@@ -220,7 +220,8 @@ mod tests {
 
     use super::*;
 
-    /// Tasks in a row that pass numbers of bytes on. All wait, and their runtime runs only while the test awaits something.
+    /// Tasks in a row that pass numbers of bytes on. All wait, and their runtime runs only while the test awaits
+    /// something.
     async fn chain(
         length: usize,
     ) -> (

@@ -1,7 +1,7 @@
 //! The methods, timers and events of the key-value machine, which the setting `methods` enables.
 //!
-//! A command is one or more steps with `;` between them, and has the result of the last. A step is a command of the plain
-//! machine, a step on [rows](super::rows), or one of these:
+//! A command is one or more steps with `;` between them, and has the result of the last. A step is a command of the
+//! plain machine, a step on [rows](super::rows), or one of these:
 //!
 //! | step | what it does |
 //! |---|---|
@@ -19,9 +19,9 @@
 //! | `pad BYTES` | returns a JSON string of `BYTES` letters |
 //! | `frail` | nothing; with the setting `frail=trap` it traps, with `frail=gone` it is a bad call, and with `frail=refuse` it refuses |
 //!
-//! Only `get` and `take` check first, and only if nothing but notes come before them. Any other refusal spoils the key that
-//! its step names. With the setting `hooks` it has `on_start` and `on_members`, which emit their arguments under their names.
-//! The setting `schema` replaces the schema that it declares.
+//! Only `get` and `take` check first, and only if nothing but notes come before them. Any other refusal spoils the key
+//! that its step names. With the setting `hooks` it has `on_start` and `on_members`, which emit their arguments under
+//! their names. The setting `schema` replaces the schema that it declares.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

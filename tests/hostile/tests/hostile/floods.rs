@@ -27,7 +27,8 @@ pub(crate) fn plugin_beside_a_neighbour<T>(
 ) {
     let _turn = runner::turn();
     let cluster = with_tenants(1, settings);
-    // As docs/operators/security.md asks for a tenant that is not trusted. With it, the default of `timer_bytes` is 32 MiB.
+    // As docs/operators/security.md asks for a tenant that is not trusted. With it, the default of `timer_bytes` is 32
+    // MiB.
     cluster.coracle_ok(&["tenant", "quota", ATTACKER, "memory_bytes=268435456"]);
     cluster.create_fsm(NEIGHBOUR, "kv", &[]);
     let flooder = format!("{ATTACKER}/{plugin}");

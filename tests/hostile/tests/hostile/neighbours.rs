@@ -49,7 +49,8 @@ fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize, seconds: u64) 
     stream
 }
 
-/// Two nodes, with four fsms that are to be slow and two healthy ones. Node 2 has none of them, and passes their calls on.
+/// Two nodes, with four fsms that are to be slow and two healthy ones. Node 2 has none of them, and passes their calls
+/// on.
 fn passing_on() -> (Cluster, [String; 4], [String; 2]) {
     let cluster = with_tenants(2, "");
     let slow = [1, 2, 3, 4].map(|number| format!("{ATTACKER}/slow{number}"));

@@ -101,7 +101,8 @@ fn elsewhere(command: &Command) -> Command {
     polite
 }
 
-/// `h` is an fsm of the attacker, `$plugin` is the file of that name, `a=5*b` is `a=bbbbb`, and `5*b` is a file with so many lines.
+/// `h` is an fsm of the attacker, `$plugin` is the file of that name, `a=5*b` is `a=bbbbb`, and `5*b` is a file with so
+/// many lines.
 fn meant(folder: &Path, word: &str) -> String {
     if let Some(name) = word.strip_prefix('$') {
         return folder.join(name).display().to_string();

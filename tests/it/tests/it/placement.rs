@@ -10,7 +10,8 @@ use coracle_client::{
 };
 use coracle_it::{Cluster, Load, eventually, plugin};
 
-/// The pause between two writes of a writer. The check reads the keys one by one, so it would take longer than writers without a rest.
+/// The pause between two writes of a writer. The check reads the keys one by one, so it would take longer than writers
+/// without a rest.
 const REST: Duration = Duration::from_millis(200);
 
 fn upload(cluster: &Cluster) -> CreateFsm {

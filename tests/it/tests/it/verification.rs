@@ -142,7 +142,8 @@ fn a_node_that_does_not_run_the_fsm_leaves_its_upgrade_to_one_that_can_rehearse_
 fn other_bytes_and_an_fsm_without_images_are_not_verified_and_go_ahead() {
     let cluster = with_notebook(1, "");
     note(&cluster, "7 is no JSON");
-    let other_bytes = "not verified: the state is restored, but saving it again produces different bytes";
+    let other_bytes =
+        "not verified: the state is restored, but saving it again produces different bytes";
     expect(&cluster, "snapshot save n @bytes", 0, other_bytes);
     expect(&cluster, "upgrade n @notebook", 0, other_bytes);
     expect(&cluster, "snapshot take n", 0, "");

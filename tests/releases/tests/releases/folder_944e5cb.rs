@@ -113,7 +113,8 @@ fn the_folder_opens_with_its_answers_sessions_tenants_and_tokens_and_goes_on() {
     (1..=3).for_each(|id| cluster.start_node(id));
     cluster.wait_for_leader();
 
-    // The first session is in a snapshot, the second one only in the log. The answers show that neither is applied again.
+    // The first session is in a snapshot, the second one only in the log. The answers show that neither is applied
+    // again.
     for (session, last) in saved(&cluster, "sessions.txt").lines().zip(["6", "12"]) {
         let session = format!("Coracle-Session: {session}");
         let headers = ["Content-Type: application/x-ndjson", &session];

@@ -164,7 +164,8 @@ fn its_plugin_runs_under_the_limits_of_the_fsm_that_is_restored_and_a_failure_ch
 
     let said = admin.fails(restore, 9);
     assert!(
-        said.contains("cannot write a portable snapshot") && said.contains("`snapshot_bytes` is 100000"),
+        said.contains("cannot write a portable snapshot")
+            && said.contains("`snapshot_bytes` is 100000"),
         "{said}"
     );
 

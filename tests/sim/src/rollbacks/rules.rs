@@ -237,7 +237,8 @@ impl World {
             "history",
             "it lists a change that has not happened",
         )?;
-        // Only a full history has forgotten anything. Its first revision may be a much older upgrade that is still kept.
+        // Only a full history has forgotten anything. Its first revision may be a much older upgrade that is still
+        // kept.
         let oldest = match listed.len() < MAX_REVISIONS {
             true => 0,
             false => listed[1].index,

@@ -172,7 +172,8 @@ impl World {
             if self.waiters.holds.values().any(|held| *held == hold) {
                 return;
             }
-            // A host stages and holds the plugin for each try of a creation, where this operator only repeats the command.
+            // A host stages and holds the plugin for each try of a creation, where this operator only repeats the
+            // command.
             if self.orders.is_creating_with(plugin) {
                 self.store(node, plugin);
                 return;

@@ -1,4 +1,5 @@
-//! Converts table keys between their stored bytes (docs/reference/contract-tables.md) and the text that people read and type.
+//! Converts table keys between their stored bytes (docs/reference/contract-tables.md) and the text that people read and
+//! type.
 //!
 //! The conversion is lossless for any bytes, so every key in a message can be used to look up its row.
 

@@ -100,7 +100,8 @@ impl RollbackOutlook {
     }
 }
 
-/// The layout that the plugin writes. Plugins of release 0.3.0 do not record it, but give a new layout the highest number.
+/// The layout that the plugin writes. Plugins of release 0.3.0 do not record it, but give a new layout the highest
+/// number.
 fn written_layout(entry: &Entry) -> Option<&Layout> {
     let newest = entry.layouts.values().next_back()?;
     match newest.sdk {

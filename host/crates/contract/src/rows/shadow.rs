@@ -1,7 +1,8 @@
 //! The internal tables of a schema change, and the tracking of writes that keeps them correct.
 //!
 //! Internal tables share the tree with the visible ones, so undo, images and linked snapshots cover them. They are not
-//! part of the sums, of `store_bytes` or of plain rows. Their names start with a control character, which no guest can use.
+//! part of the sums, of `store_bytes` or of plain rows. Their names start with a control character, which no guest can
+//! use.
 //!
 //! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
 //! row is *dirty* if it was written after the conversion's scan had passed it. A *tree* is an immutable, ordered map on
@@ -64,7 +65,8 @@ pub struct Operation {
     pub began: u64,
     pub plugin: Digest,
     pub is_rollback: bool,
-    /// The fields of the state that a rollback hides from the old plugin. Each is a path, in which none means every key.
+    /// The fields of the state that a rollback hides from the old plugin. Each is a path, in which none means every
+    /// key.
     pub dropped_fields: Vec<Vec<Option<Vec<u8>>>>,
     /// What a leader needs in order to finish the operation. The engine does not read it.
     pub request: Vec<u8>,

@@ -248,7 +248,9 @@ fn a_store_is_that_of_one_node() {
     };
     let error = Store::open(std::sync::Arc::new(disk), options).unwrap_err();
     assert!(
-        error.to_string().contains("belongs to n1, but this node is n2"),
+        error
+            .to_string()
+            .contains("belongs to n1, but this node is n2"),
         "{error}"
     );
 }
@@ -315,7 +317,9 @@ fn an_unknown_group_takes_no_entries() {
     };
     let error = store.commit(&[write(1, kind)]).unwrap_err();
     assert!(
-        error.to_string().contains("g1: the group is not hosted on this node"),
+        error
+            .to_string()
+            .contains("g1: the group is not hosted on this node"),
         "{error}"
     );
 }

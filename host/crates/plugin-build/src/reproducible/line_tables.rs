@@ -1,5 +1,5 @@
-//! Removes directories from DWARF line tables. They show where the compiler, its cache and the project were, and Zig has
-//! no option to remap them. A stack trace uses only file names and line numbers.
+//! Removes directories from DWARF line tables. They show where the compiler, its cache and the project were, and Zig
+//! has no option to remap them. A stack trace uses only file names and line numbers.
 
 use wasm_encoder::{CustomSection, Module, RawSection};
 use wasmparser::{BinaryReader, Parser, Payload};

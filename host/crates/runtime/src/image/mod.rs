@@ -1,7 +1,7 @@
 //! Images of instances: freeze, fork and load (docs/concepts/images.md).
 //!
-//! Between two calls an instance is its memories, its mutable globals and its handles. The host maps the memories itself,
-//! and reaches the rest through a module that it adds to the component.
+//! Between two calls an instance is its memories, its mutable globals and its handles. The host maps the memories
+//! itself, and reaches the rest through a module that it adds to the component.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
 //! image of it. A *fork* is a copy-on-write instance created from a memory image.

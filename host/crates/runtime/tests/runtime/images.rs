@@ -125,7 +125,8 @@ fn queries_are_undone_without_a_trace_for_as_long_as_the_image_is_there() {
     }
 }
 
-/// Instances and images that come from each other in any order. Each must be what its commands alone make of a new instance.
+/// Instances and images that come from each other in any order. Each must be what its commands alone make of a new
+/// instance.
 fn walk(plugin: &Plugin, seed: u64) {
     let mut state = seed;
     let mut draw = |below: usize| {

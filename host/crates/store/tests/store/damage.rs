@@ -116,7 +116,8 @@ fn a_merge_makes_no_sound_file_of_damaged_rows() {
     }
 }
 
-/// The library miscounts a checksum after a short write. Here the bytes change instead, while the file is being written.
+/// The library miscounts a checksum after a short write. Here the bytes change instead, while the file is being
+/// written.
 fn before_a_spoiled_flush(merges_in_background: bool) -> (Fixture, Rows) {
     let fixture = Fixture::with(8 << 20, |options| {
         options.merges_in_background = merges_in_background;

@@ -12,7 +12,8 @@ const MONEY: u64 = 1_000_000;
 
 const TRANSFER: &str = "call bank transfer source=ann target=ann amount=1";
 
-/// `bank` has all the money, and a link to `savings`. Both run `teller`, after an upgrade if they begin with another plugin.
+/// `bank` has all the money, and a link to `savings`. Both run `teller`, after an upgrade if they begin with another
+/// plugin.
 pub(super) fn banks(nodes: u64, first: &str) -> Cluster {
     add_banks(Cluster::start(nodes), first)
 }

@@ -41,7 +41,8 @@ fn until_feature(cluster: &Cluster, in_use: bool, lacking: &[u64]) {
     });
 }
 
-/// The feature is `tokenless`, which a cluster uses by itself if it has no token and most nodes say that they were migrated.
+/// The feature is `tokenless`, which a cluster uses by itself if it has no token and most nodes say that they were
+/// migrated.
 #[test]
 fn a_feature_waits_for_the_old_node_and_then_keeps_it_out() {
     let (old, new) = (previous(), binary());
