@@ -34,7 +34,7 @@ def check_mdbook() -> None:
     if found != f"mdbook v{MDBOOK_VERSION}":
         raise BookError(
             f"cannot build the manual: expected mdbook v{MDBOOK_VERSION}, found {found}; "
-            f"run `cargo install mdbook --locked --version {MDBOOK_VERSION}`"
+            f"run `cargo install mdbook --locked --version={MDBOOK_VERSION}`"
         )
 
 

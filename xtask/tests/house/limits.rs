@@ -101,7 +101,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("views of one", "MAX_TENANT_VIEWS"),
         ("idle time of a view", "VIEW_IDLE_TIMEOUT"),
         ("lifetime of a view", "MAX_VIEW_AGE"),
-        ("concurrent requests for events", "MAX_REMOTE"),
+        ("concurrent requests for events", "MAX_REMOTE_REQUESTS"),
     ]),
     ("host/crates/node/src/api/", &[
         ("time for the head", "HEAD_TIMEOUT"),

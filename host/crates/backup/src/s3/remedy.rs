@@ -63,15 +63,15 @@ pub(crate) fn explain(error_text: &str) -> String {
         };
         return format!("the server returned {status}, without an S3 error code: {remedy}");
     }
-    let cause = error_text
+    let http_text = error_text
         .rsplit("HTTP error: ")
         .next()
         .unwrap_or(error_text);
-    match cause.starts_with(NO_RESPONSE) {
-        true => cause.to_owned(),
+    match http_text.starts_with(NO_RESPONSE) {
+        true => http_text.to_owned(),
         false => {
-            let cause = cause.trim_start_matches("Generic S3 error: ");
-            format!("{cause}: check the AWS_* environment variables")
+            let http_text = http_text.trim_start_matches("Generic S3 error: ");
+            format!("{http_text}: check the AWS_* environment variables")
         }
     }
 }
