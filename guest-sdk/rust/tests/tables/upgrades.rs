@@ -147,8 +147,8 @@ fn restore_refuses_what_would_lose_rows() {
     let shop = filled::<Indexed>([1, 300]);
     stops(upgrade!(shop, other: Table<u32, Item>), "is not declared");
     stops(upgrade!(shop, other: u32), "has no tables");
-    stops(upgrade!(shop, other: Table<u32, Item>), "deletes its rows");
-    stops(upgrade!(shop, other: u32), "deletes its rows");
+    stops(upgrade!(shop, other: Table<u32, Item>), "delete its rows");
+    stops(upgrade!(shop, other: u32), "delete its rows");
     stops(
         upgrade!(shop, items: Table<String, Item>),
         "the key type changed",

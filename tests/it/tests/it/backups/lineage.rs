@@ -43,7 +43,10 @@ fn a_drill_prunes_only_its_own_and_is_taken_only_while_its_ancestor_is_silent() 
     );
     assert_eq!(ok(&real, "query chosen get who"), "real");
     let mistaken = format!("backup prune saved --cluster {of_real} --all");
-    has(&by(&real, TOKEN, &mistaken, 2), &format!("name {of_drill}"));
+    has(
+        &by(&real, TOKEN, &mistaken, 2),
+        &format!("specify {of_drill}"),
+    );
     assert_eq!(
         ok(&real, &format!("{mistaken} --ancestor --dry-run")),
         later
