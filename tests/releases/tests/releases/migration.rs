@@ -265,7 +265,7 @@ fn a_folder_of_a_newer_format_is_named_as_such_and_left_untouched() {
             let said = String::from_utf8_lossy(&refused.stderr);
             let name = file.file_name().unwrap().to_str().unwrap();
             assert!(!refused.status.success());
-            for part in [name, "has format 7", "only formats 1", "newer version"] {
+            for part in [name, "has format 7", " formats 1 ", "newer version"] {
                 assert!(said.contains(part), "{said}");
             }
             assert!(
