@@ -185,7 +185,7 @@ fn a_leader_whose_clock_jumps_hands_over_says_so_and_does_no_harm() {
         assert!(
             cluster
                 .coracle_ok(&["status"])
-                .contains("n1 must not lead: its clock")
+                .contains("n1 must not lead: the node's clock")
         );
         assert!(cluster.log(1).contains("those of a majority"));
         let metrics = cluster.run(cluster.client_of(&[1]).metrics()).unwrap();

@@ -37,7 +37,10 @@ fn a_node_that_is_short_of_room_says_so_and_is_given_no_leadership() {
 
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
     let status = cluster.coracle_ok(&["status"]);
-    assert!(status.contains("n3 must not lead: its disk"), "{status}");
+    assert!(
+        status.contains("n3 must not lead: the free space on its disk"),
+        "{status}"
+    );
     let ready = format!("{:?}", cluster.run(full.ready()));
     assert!(ready.contains("its disk"), "{ready}");
     assert!(cluster.log(3).contains("its disk"));

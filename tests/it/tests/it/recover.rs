@@ -505,7 +505,7 @@ fn a_node_whose_log_lost_data_says_what_to_do_and_can_be_recovered_when_it_is_al
 
     let done = report(&recover(&cluster, &[1], &["--yes"]));
     let loss = done["folders"][0]["loss"].as_str().unwrap();
-    assert!(loss.contains("no log/anchor"), "{loss}");
+    assert!(loss.contains("log/anchor is missing"), "{loss}");
     cluster.start_node(1);
     cluster.wait_for_fsm_leader("kv");
     assert_eq!(

@@ -165,6 +165,6 @@ fn a_key_that_may_not_delete_backs_up_and_archived_chunks_are_written_again() {
         &bucket
             .run(&cluster, &format!("backup prune {PLACE} --keep 1"))
             .unwrap_err(),
-        "lack permission to delete",
+        "may not delete",
     );
 }

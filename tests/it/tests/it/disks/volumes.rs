@@ -80,7 +80,7 @@ fn fill(cluster: &Cluster, folder: &str, left: u64) {
 fn wait_until_full(cluster: &Cluster, is_full: bool) {
     eventually("the node to notice its free space", || {
         let status = ok(cluster, "status");
-        (status.contains("must not lead: its disk") == is_full)
+        (status.contains("; free disk space, take a snapshot or remove an fsm") == is_full)
             .then_some(())
             .ok_or(status)
     });
