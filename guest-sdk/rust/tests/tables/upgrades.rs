@@ -148,7 +148,7 @@ fn restore_refuses_what_would_lose_rows() {
     stops(upgrade!(shop, other: Table<u32, Item>), "is not declared");
     stops(upgrade!(shop, other: u32), "has no tables");
     stops(upgrade!(shop, other: Table<u32, Item>), "delete its rows");
-    stops(upgrade!(shop, other: u32), "delete its rows");
+    stops(upgrade!(shop, other: u32), "deletes its rows");
     stops(
         upgrade!(shop, items: Table<String, Item>),
         "the key type changed",
