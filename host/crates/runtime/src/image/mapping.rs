@@ -8,13 +8,11 @@
 //! Invariants:
 //! 1. A [`Mapping`] owns its addresses until it is dropped, and every system call here stays within them.
 //! 2. The first `len` bytes can be read and written, all others cannot, and `len` never shrinks. The engine's code
-//! relies
-//!    on that instead of checking bounds. A mapping that is taken over is one exception: until it is settled, the bytes
-//!    of its former instance can be accessed too. Only the plugin's start functions run meanwhile, and they have never
-//!    gone beyond `len`, or there would have been no former instance.
+//!    relies on that instead of checking bounds. A mapping that is taken over is one exception: until it is settled,
+//!    the bytes of its former instance can be accessed too. Only the plugin's start functions run meanwhile, and they
+//!    have never gone beyond `len`, or there would have been no former instance.
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance,
-//! and a
-//!    call into the guest borrows the whole instance, so the guest is not running meanwhile.
+//!    and a call into the guest borrows the whole instance, so the guest is not running meanwhile.
 //! 4. Other threads have a [`WeakMemory`]. It can only `detach` pages, which changes no byte, so the guest may run.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls. A *guest* is a running instance of a plugin.
