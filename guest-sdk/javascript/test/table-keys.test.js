@@ -80,7 +80,7 @@ test("dates and enums sort naturally, also in tuples and when a Map becomes a ta
 
 test("a key outside its type is an error", () => {
   for (const [type, key] of [[Date, 0], [Date, "2026-01-01"], [Date, new Date(NaN)], [Status, "lost"]]) {
-    assert.throws(() => withKeys(type, [key]), /a key of the table t has .*: want/);
+    assert.throws(() => withKeys(type, [key]), /a key of the table t has .*: expected/);
   }
   for (const type of [oneOf("a", 1), oneOf(0.5)]) assert.throws(() => withKeys(type, []), /the key of the table t/);
   assert.throws(() => withKeys(String, ["lost"]).upgrade(keyedBy(Status)), /has the key "lost"/);
