@@ -83,7 +83,7 @@ impl Saver {
     }
 
     /// Writes the oldest queued image, which may be slow. The caller must then send the worker
-    /// [`Task::Saved`](crate::task::Task::SavedSnapshot). The thread's stack must be large enough for guest calls.
+    /// [`Task::Saved`](crate::task::Task::Saved). The thread's stack must be large enough for guest calls.
     ///
     /// `pause` is called between small units of work and may sleep. It is skipped for urgent saves.
     pub fn run(&self, mut pause: impl FnMut()) {
