@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use crate::restore::awaiting;
 use crate::{Failure, Global, availability, console, links, methods, placement, upgrade_status};
 
-/// How long `fsm show` waits for each part before it shows the part as unknown.
-const PART_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long `fsm show` waits for each part before it shows the part as unknown, unless `--timeout` is given.
+const DEFAULT_PART_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(client: &Client, global: &Global) -> Result<(), Failure> {
     let list = client.list_fsms().await?;
@@ -46,9 +46,10 @@ pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result
         ));
     }
     let info = info.into_known();
+    let part_timeout = global.timeout.unwrap_or(DEFAULT_PART_TIMEOUT);
     let (fetched, details) = tokio::join!(
         client.availability(Some(name)),
-        Box::pin(Details::fetch(client, name))
+        Box::pin(Details::fetch(client, name, part_timeout))
     );
     let found = availability::for_fsm(&fetched, name);
     if global.json() {
@@ -92,11 +93,16 @@ struct Details {
     upgrade: Option<UpgradeStatus>,
     /// Why each unknown part could not be fetched.
     unknown: BTreeMap<&'static str, String>,
+    part_timeout: Duration,
 }
 
 impl Details {
-    async fn fetch(client: &Client, name: &str) -> Self {
-        let (mut details, fsm) = (Self::default(), client.fsm(name));
+    async fn fetch(client: &Client, name: &str, part_timeout: Duration) -> Self {
+        let fsm = client.fsm(name);
+        let mut details = Self {
+            part_timeout,
+            ..Self::default()
+        };
         details.placement = details.part("placement", client.replicas(name)).await;
         let schema: Option<Box<RawValue>> = details.part("schema", fsm.schema_as()).await;
         match schema.map(|json| Schema::decode(json.get().as_bytes())) {
@@ -130,13 +136,13 @@ impl Details {
         part: &'static str,
         request: impl Future<Output = Result<T, ClientError>>,
     ) -> Option<T> {
-        let reason = match tokio::time::timeout(PART_TIMEOUT, request).await {
+        let reason = match tokio::time::timeout(self.part_timeout, request).await {
             Ok(Ok(value)) => return Some(value),
             Ok(Err(error)) if error.exact_code() == Some(exact_code::NO_METHODS) => return None,
             // An older node lacks this route and the feature behind it, so the part is absent rather than unknown.
             Ok(Err(error)) if error.code() == Some(Code::NotFound) => return None,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer within {} s", PART_TIMEOUT.as_secs()),
+            Err(_) => format!("no answer within {} s", self.part_timeout.as_secs_f64()),
         };
         self.unknown.insert(part, reason);
         None

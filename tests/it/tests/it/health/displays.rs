@@ -101,6 +101,9 @@ fn every_display_counts_unavailable_and_under_replicated_fsms() {
     }
     has(&ok(&cluster, "fsm list"), "unavailable");
     has(&ok(&cluster, "fsm show solo"), "timers: unknown");
+    let shown = ok(&cluster, "fsm show solo --timeout 7s");
+    has(&shown, "timers: unknown");
+    assert!(!shown.contains("within 5 s"), "{shown}");
 
     cluster.start_node(3);
     ok(&cluster, "health --wait 1m");
