@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
-use coracle_client::{Client, Code, CreateFsm, CreateOptions, FsmInfo, FsmState, check_fsm_name};
+use coracle_client::{
+    Client, Code, CreateFsm, CreateOptions, DigestHex, FsmInfo, FsmState, check_fsm_name,
+};
 use coracle_contract::Limits;
 use coracle_node::config::new_fsm_limits;
 use serde_json::json;
@@ -96,8 +98,13 @@ impl Deploy {
             has_changed = true;
         }
         has_changed |= self.set_limits(client, lowered).await?;
+        let is_running = matches!(current.state, FsmState::Running | FsmState::Elsewhere);
+        // The node itself refuses a change of plugin or limits during another upgrade.
+        if !has_changed && is_running {
+            self.check_no_other_upgrade(client, plugin).await?;
+        }
         has_changed |= self.set_replicas(client).await?;
-        if !has_changed && !matches!(current.state, FsmState::Running | FsmState::Elsewhere) {
+        if !has_changed && !is_running {
             let text = format!(
                 "fsm {name} needs no change, but its state is `{}`",
                 current.state
@@ -105,6 +112,34 @@ impl Deploy {
             return Err(Failure::new(Exit::Unavailable, text).hint("see `coracle status`"));
         }
         Ok(has_changed)
+    }
+
+    /// Fails if another upgrade or rollback is replacing `plugin`. A table conversion outlives its command.
+    async fn check_no_other_upgrade(
+        &self,
+        client: &Client,
+        plugin: DigestHex,
+    ) -> Result<(), Failure> {
+        let name = &self.name;
+        let pending = match client.upgrade_status(name).await {
+            Ok(status) => status.pending,
+            // Nodes of older releases do not upgrade in the background.
+            Err(error) if error.code() == Some(Code::NotFound) => None,
+            Err(error) => return Err(error.into()),
+        };
+        if pending.is_some_and(|pending| pending.to.digest != plugin.to_string()) {
+            let text = format!("a change of fsm {name} to another plugin is in progress");
+            return Err(Failure::new(Exit::Conflict, text).hint(&format!(
+                "wait for the change or stop it with `coracle upgrade {name} --cancel`, and then deploy again"
+            )));
+        }
+        // An upgrade may have finished since the plugins were compared.
+        let current = client.get_fsm(name).await?;
+        if unchanged::running_plugin(client, &current).await? != plugin {
+            let text = format!("fsm {name} switched to another plugin during this deployment");
+            return Err(Failure::new(Exit::Conflict, text).hint("deploy again"));
+        }
+        Ok(())
     }
 
     async fn set_limits(

@@ -34,6 +34,7 @@ fn every_node_shows_the_progress_and_a_cancellation_is_final() {
     for line in [
         "upgrade shop/depot @release-642a4fd",
         "fsm limits shop/depot reply_bytes=9999",
+        "fsm deploy shop/depot @depot",
     ] {
         expect(&cluster, line, CONFLICT, &["is in progress", "--cancel"]);
     }
@@ -46,6 +47,7 @@ fn every_node_shows_the_progress_and_a_cancellation_is_final() {
     crash(&mut cluster, &[leader], FSM);
     assert_parcels(&cluster, MANY, 0);
     expect(&cluster, "fsm show shop/depot", 0, &["was cancelled"]);
+    expect(&cluster, "fsm deploy shop/depot @depot", 0, &["unchanged"]);
     expect(
         &cluster,
         "upgrade shop/depot --cancel",
