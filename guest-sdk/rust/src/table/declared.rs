@@ -64,10 +64,14 @@ impl Declared {
         })
     }
 
-    /// Returns this table's entry in the schema's `tables.declared` list.
-    pub(crate) fn schema(&self, table: &dyn Typed) -> Shape {
+    /// Returns this table's entry in the schema's `tables.declared` list. Fails if an index names an alias, which only
+    /// the annotated row type reveals.
+    pub(crate) fn schema(&self, table: &dyn Typed) -> Result<Shape, String> {
         let Attributes { key, mut row, .. } = table.attributes();
         defaults::annotate(&mut row, table);
+        for index in &self.indexes {
+            index.reject_aliases(&row)?;
+        }
         // A different key type makes a different layout, so that the upgrade validates all keys.
         row["x-key"] = key;
         let index = |index: &Index| json!({"name": index.name, "unique": index.is_unique, "encoding": index.encoding});
@@ -82,7 +86,7 @@ impl Declared {
         if self.keys.former_kinds != self.keys.kinds {
             schema["former_key"] = json!(self.keys.former_kinds);
         }
-        schema
+        Ok(schema)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::instant;
 use super::key::{self, PartType};
+use super::unwritten::UNWRITTEN;
 use crate::json::Scanner;
 use crate::methods::Shape;
 use crate::methods::shape::{OPAQUE, choices, member};
@@ -121,6 +122,19 @@ impl Index {
             fields,
             encoding,
         })
+    }
+
+    /// Fails if an indexed name is a serde alias. No stored row has that name, so every entry would be null.
+    pub(super) fn reject_aliases(&self, annotated_row: &Shape) -> Result<(), String> {
+        for field in &self.fields {
+            if let Some(written) = annotated_row[UNWRITTEN][field.name].as_str() {
+                return Err(format!(
+                    "`{}` cannot be indexed, because it is an alias: index `{written}` instead",
+                    field.name
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn table(&self, of: &str) -> String {
