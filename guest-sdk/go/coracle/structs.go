@@ -10,7 +10,7 @@ import (
 	"unsafe"
 )
 
-// Old returns a migration access to the saved fields that this build has removed, renamed or given a different type.
+// Old gives a migration access to the saved fields that this build has removed, renamed or given a different type.
 //
 // Any struct in the state, at any depth, may have the method
 //
@@ -18,11 +18,6 @@ import (
 //
 // Migrate is called each time the struct is restored. It must take or drop every such field, or the upgrade is refused.
 // In a [Table], Migrate is called only for rows of an earlier version, during the upgrade.
-//
-//	Migrate(old *coracle.Old) error
-//
-// It is called whenever the struct has been restored. A field that it neither takes nor drops refuses the upgrade.
-// In a [Table], it is called only for a row of an earlier version, during the upgrade.
 type Old struct {
 	reader *reader
 	plan   *plan

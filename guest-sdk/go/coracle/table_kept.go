@@ -179,7 +179,7 @@ func (s *referenceSearch) enters(v reflect.Value, size uintptr) bool {
 	return !s.visit(v, v.Pointer(), v.Pointer()+size)
 }
 
-// affords reports whether the search continues with the elements of a pointer, an array, a slice or a map.
+// fitsBudget reports whether the search continues with the elements of a pointer, an array, a slice or a map.
 func (s *referenceSearch) fitsBudget(v reflect.Value, count, budget int) bool {
 	if !mayRefer(v.Type().Elem()) {
 		return false

@@ -180,7 +180,7 @@ func (t *table) heldValue(key string) unsafe.Pointer {
 	return nil
 }
 
-// detach returns a row new memory, so that earlier pointers keep their value.
+// detach moves a row to new memory, so that earlier pointers keep their value.
 func (t *table) detach(key string) {
 	if at := t.heldValue(key); at != nil {
 		t.replaced = append(t.replaced, replacedValue{key, at, t.clone(at)})
