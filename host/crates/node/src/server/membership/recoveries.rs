@@ -183,7 +183,7 @@ impl Recoveries {
         let answers = join_all(
             nodes
                 .iter()
-                .map(|node| self.request_survivor(*node, group, deadline)),
+                .map(|node| self.survivor_on(*node, group, deadline)),
         )
         .await;
         let mut survey = Survey::new();
@@ -202,7 +202,7 @@ impl Recoveries {
         Ok(survey)
     }
 
-    async fn request_survivor(
+    async fn survivor_on(
         &self,
         node: NodeId,
         group: GroupId,
@@ -211,13 +211,22 @@ impl Recoveries {
         if node == self.cluster.node {
             return self.survivor_here(group).await;
         }
-        let JsonReply(json) = self
-            .peers
-            .request(node, request::Survivor { group }, deadline)
-            .await?;
-        serde_json::from_str(&json)
-            .map_err(|error| Failure::not_applied(Code::Unavailable, error.to_string()))
+        request_survivor(&self.peers, node, group, deadline).await
     }
+}
+
+/// Asks a peer to describe its replica of `group`. The peer must support the feature `operations`.
+pub(in crate::server) async fn request_survivor(
+    peers: &Peers,
+    node: NodeId,
+    group: GroupId,
+    deadline: Instant,
+) -> Result<Option<Survivor>, Failure> {
+    let JsonReply(json) = peers
+        .request(node, request::Survivor { group }, deadline)
+        .await?;
+    serde_json::from_str(&json)
+        .map_err(|error| Failure::not_applied(Code::Unavailable, error.to_string()))
 }
 
 fn refusal(directory: &DirectoryState, name: &str, error: &PlanError) -> ApiError {

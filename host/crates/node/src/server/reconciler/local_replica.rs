@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_client::Code;
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Mode, WorkerState};
 use coracle_driver::payload::Body;
 use coracle_driver::placement::disk_time;
@@ -22,6 +23,7 @@ use crate::server::artifacts::transfers::{blocking, on_disk};
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::Inbox;
+use crate::server::membership::recoveries::request_survivor;
 use crate::server::peers::Peers;
 use crate::server::placement::report::need_of;
 use crate::server::replicas::{Replicas, is_stuck_replica};
@@ -32,6 +34,9 @@ const VERIFICATION_TTL: Duration = Duration::from_secs(600);
 
 /// The timeout for the checkpoint that links the current table files.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long a learner's node may take to describe its replica.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The polling interval while waiting for consensus to register a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -86,21 +91,27 @@ impl LocalReplicaVerifier {
         let is_placed = directory
             .fsm_of(group)
             .is_some_and(|(_, fsm)| fsm.replica_set().is_some());
-        let is_unusable_copy = |node: NodeId| {
-            // The learner of a cancelled move may have received nothing, so it could repair nothing either.
-            let mut learners = raft
-                .peers
-                .iter()
-                .filter(|peer| configuration.learners.contains(&peer.id));
-            let is_empty =
-                is_placed && learners.any(|peer| peer.id.node == node && peer.matched == 0);
-            is_empty || (!self.peers.reaches(node) && !directory.members.runs_fsms(node))
-        };
-        if !leaves_few_copies(&configuration, changes, is_unusable_copy) {
+        let is_given_up = |node| !self.peers.reaches(node) && !directory.members.runs_fsms(node);
+        if !leaves_few_copies(&configuration, changes, is_given_up) {
             return Ok(false);
         }
         let verified = self.verified_groups().get(&group).map(|entry| entry.0);
         if verified == Some(configuration.index) {
+            return Ok(false);
+        }
+        // The learner of a cancelled move may have received nothing, so it could repair nothing either.
+        let mut empty_learners = Vec::new();
+        for peer in &raft.peers {
+            if is_placed
+                && peer.matched == 0
+                && configuration.learners.contains(&peer.id)
+                && self.confirms_empty_log(group, peer.id.node).await
+            {
+                empty_learners.push(peer.id.node);
+            }
+        }
+        let is_unusable = |node| is_given_up(node) || empty_learners.contains(&node);
+        if !leaves_few_copies(&configuration, changes, is_unusable) {
             return Ok(false);
         }
         self.link_tables(group).await?;
@@ -110,6 +121,19 @@ impl LocalReplicaVerifier {
         let found = (configuration.index, Instant::now());
         self.verified_groups().insert(group, found);
         Ok(true)
+    }
+
+    /// Returns true if `node` answers that it has stored nothing for `group`. The match index cannot show that, because
+    /// every election resets the index to 0.
+    async fn confirms_empty_log(&self, group: GroupId, node: NodeId) -> bool {
+        let hello = self.peers.introduction(node);
+        if !hello.is_some_and(|hello| hello.features.contains(Feature::Operations.name())) {
+            return false;
+        }
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        request_survivor(&self.peers, node, group, deadline)
+            .await
+            .is_ok_and(|replica| replica.is_none_or(|replica| replica.last.term == 0))
     }
 
     /// Takes a checkpoint of an fsm whose tables are open. They may have files that only the next snapshot would link.

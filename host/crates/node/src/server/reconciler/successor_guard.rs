@@ -47,6 +47,13 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(300);
 /// A wait is forgotten once the reconciler has not asked about the successor for so long.
 const WAIT_EXPIRY: Duration = Duration::from_secs(60);
 
+/// How long additional voters on one node wait. All fsms share this time, because a joining node gets all its replicas
+/// at once, and their waits delay other membership changes.
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// [`GROWTH_TIMEOUT`] starts again once no additional voter on the node has been behind for so long.
+const GROWTH_EXPIRY: Duration = Duration::from_secs(10);
+
 #[derive(Debug)]
 pub(super) struct SuccessorGuard {
     cluster: Arc<ClusterView>,
@@ -54,6 +61,22 @@ pub(super) struct SuccessorGuard {
     peers: Arc<Peers>,
     eligibility: Arc<LeaderEligibility>,
     waits: Mutex<BTreeMap<(GroupId, NodeId), Wait>>,
+    growth_waits: Mutex<GrowthWaits>,
+}
+
+/// The first and the latest time at which an additional voter on each node was found to be behind.
+#[derive(Debug, Default)]
+struct GrowthWaits(BTreeMap<NodeId, (Instant, Instant)>);
+
+impl GrowthWaits {
+    fn has_timed_out(&mut self, node: NodeId, (checked_at, now): (Instant, Instant)) -> bool {
+        // Measure the gap up to the start of the check, so that slow answers cannot restart the timeout.
+        self.0
+            .retain(|_, (_, latest)| checked_at < *latest + GROWTH_EXPIRY);
+        let (first, latest) = self.0.entry(node).or_insert((now, now));
+        *latest = now;
+        now - *first >= GROWTH_TIMEOUT
+    }
 }
 
 #[derive(Debug)]
@@ -72,6 +95,7 @@ impl SuccessorGuard {
             peers: Arc::clone(&parts.peers),
             eligibility: Arc::clone(&parts.eligibility),
             waits: Mutex::default(),
+            growth_waits: Mutex::default(),
         }
     }
 
@@ -113,7 +137,7 @@ impl SuccessorGuard {
     }
 
     /// Fails while the replica on `node` is not ready to take a vote or the leadership from a working replica. Only
-    /// routine moves wait. A move that repairs the group proceeds at once.
+    /// routine moves and additions wait. A change that repairs the group proceeds at once.
     pub(super) async fn check(&self, group: GroupId, node: NodeId) -> Result<(), Failure> {
         let directory = self.cluster.directory();
         let (Some((name, fsm)), Some(local_status)) =
@@ -122,22 +146,28 @@ impl SuccessorGuard {
             return Ok(());
         };
         let (voters, wanted) = (fsm.present().voters, directory.wanted(fsm).voters);
-        let is_routine_move = !voters.is_subset(&wanted)
-            && local_status.state == WorkerState::Running
+        let is_routine = local_status.state == WorkerState::Running
             && self.eligibility.reasons().is_empty()
             && voters.iter().all(|voter| self.peers.reaches(*voter));
-        if !is_routine_move || self.is_older_release(node) {
+        if !is_routine || self.is_older_release(node) {
             return Ok(());
         }
+        let checked_at = Instant::now();
         let applied = self.poll_applied(group, node, local_status.applied).await;
         if applied >= local_status.applied {
             self.waits().remove(&(group, node));
         } else if !self.needs_repair(group, &voters, node).await {
-            let is_stuck = self
-                .report(node)
-                .await
-                .is_some_and(|report| report.stuck.contains(&group));
-            if !self.has_timed_out((group, node), applied, is_stuck) {
+            let has_timed_out = if voters.is_subset(&wanted) {
+                self.growth_waits
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .has_timed_out(node, (checked_at, Instant::now()))
+            } else {
+                let report = self.report(node).await;
+                let is_stuck = report.is_some_and(|report| report.stuck.contains(&group));
+                self.has_timed_out((group, node), applied, is_stuck)
+            };
+            if !has_timed_out {
                 let message = format!("the move of {name} waits until {node} has applied the log");
                 return Err(Failure::not_applied(Code::Unavailable, message));
             }
