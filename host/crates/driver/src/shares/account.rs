@@ -5,6 +5,7 @@ use std::time::Duration;
 use coracle_proto::Instant;
 
 use super::bucket::TokenBucket;
+use super::write_window::BaseLatency;
 use super::{Resource, Throttled, Totals};
 use crate::directory::{Quota, Quotas};
 
@@ -32,6 +33,7 @@ pub(super) struct Account {
     /// When the tenant's last command or query ended.
     last_active: Option<Instant>,
     totals: Totals,
+    pub(super) base_latency: BaseLatency,
 }
 
 impl Account {

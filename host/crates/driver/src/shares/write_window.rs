@@ -24,6 +24,14 @@ const MIN_WINDOW_BYTES: f64 = 256e3;
 /// tenant's writes take this long, so fast hardware gets a deeper pipeline.
 const TARGET_LATENCY: Duration = Duration::from_millis(20);
 
+/// Where commits are slow even without queueing, as between regions, the target is this multiple of their latency. The
+/// window can grow only if the factor exceeds 1.
+const BASE_LATENCY_FACTOR: f64 = 1.5;
+
+/// At this interval, all windows are drained together, so that the next writes show the latency without queueing.
+/// Otherwise a window's own queue would raise the measured latency, and with it the window, without limit.
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(10);
+
 /// A write leaves the window after this time, so that a stuck fsm does not block its tenant's other fsms.
 const MAX_OCCUPANCY: Duration = Duration::from_millis(500);
 
@@ -32,6 +40,16 @@ const MAX_OCCUPANCY: Duration = Duration::from_millis(500);
 pub struct WriteTicket {
     expires: Instant,
     number: u64,
+}
+
+/// The shortest latency of a tenant's large writes since its window was last drained.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct BaseLatency {
+    /// The number of the [`MEASUREMENT_INTERVAL`] in which the window was last drained.
+    interval: u64,
+    shortest: Duration,
+    /// False while `shortest` dates from before that drain.
+    is_current: bool,
 }
 
 /// The large writes that were proposed and have not been answered.
@@ -89,12 +107,25 @@ impl Shares {
         Ok(ticket)
     }
 
+    /// Records the latency of a write that was committed. Call this before [`Self::finish_write`].
+    pub fn record_commit(&mut self, now: Instant, ticket: WriteTicket) {
+        let write = self.in_flight.writes.get(&ticket);
+        let Some(account) = write.and_then(|(tenant, _)| self.accounts.get_mut(tenant)) else {
+            return;
+        };
+        let latency = MAX_OCCUPANCY.saturating_sub(ticket.expires.since(now));
+        let base = &mut account.base_latency;
+        if !base.is_current || latency < base.shortest {
+            (base.shortest, base.is_current) = (latency, true);
+        }
+    }
+
     /// Frees a write's place in the window, whatever its outcome.
     pub fn finish_write(&mut self, ticket: WriteTicket) {
         self.in_flight.writes.remove(&ticket);
     }
 
-    /// If a tenant's window is full, returns the time until its oldest write expires.
+    /// If a tenant's window is full or draining, returns the time until its oldest write expires.
     fn window_delay(
         &mut self,
         now: Instant,
@@ -105,22 +136,35 @@ impl Shares {
         if !accounts.any(|(name, account)| **name != *tenant && account.is_active(now)) {
             return None;
         }
-        let rate = self.account(now, directory, tenant).recent(Resource::Log);
-        let minimum = MIN_WINDOW_BYTES * weight(directory, tenant) as f64;
-        let window = minimum.max(rate * TARGET_LATENCY.as_secs_f64());
         let own = || {
             self.in_flight
                 .occupying(now)
                 .filter(|(_, (owner, _))| **owner == *tenant)
         };
-        let (oldest, _) = own().next()?;
+        let delay = own().next().map(|(oldest, _)| oldest.expires.since(now));
         let used: usize = own().map(|(_, (_, bytes))| bytes).sum();
-        (used as f64 >= window).then(|| oldest.expires.since(now))
+        let account = self.account(now, directory, tenant);
+        let (rate, base) = (account.recent(Resource::Log), &mut account.base_latency);
+        let interval = now.since(Instant::default()).as_secs() / MEASUREMENT_INTERVAL.as_secs();
+        if base.interval != interval {
+            if delay.is_none() {
+                (base.interval, base.is_current) = (interval, false);
+            }
+            return delay;
+        }
+        let target = base
+            .shortest
+            .mul_f64(BASE_LATENCY_FACTOR)
+            .clamp(TARGET_LATENCY, MAX_OCCUPANCY);
+        let minimum = MIN_WINDOW_BYTES * weight(directory, tenant) as f64;
+        delay.filter(|_| used as f64 >= minimum.max(rate * target.as_secs_f64()))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
     use super::*;
 
     const START: Instant = Instant(0);
@@ -142,6 +186,43 @@ mod tests {
         (0..16)
             .map_while(|_| shares.begin_write(now, &directory, group, 1_000_000).ok())
             .collect()
+    }
+
+    /// Saturates a link that carries one write of 100 kB per millisecond for 30 s. Returns the link's utilization in
+    /// percent and its longest queue in milliseconds, both over the last 10 s.
+    fn saturate(shares: &mut Shares, start_ms: u64, commit_ms: u64) -> (u64, u64) {
+        let (directory, mut in_flight) = (DirectoryState::default(), VecDeque::new());
+        let (mut free_at, mut sent, mut longest_queue) = (0, 0, 0);
+        for ms in 0..30_000 {
+            let now = START + Duration::from_millis(start_ms + ms);
+            shares.charge(now, &directory, NEIGHBOUR, (1, 0));
+            while let Some((_, ticket)) = in_flight.pop_front_if(|(due, _)| *due <= ms) {
+                shares.record_commit(now, ticket);
+                shares.finish_write(ticket);
+            }
+            while let Ok(ticket) = shares.begin_write(now, &directory, BULK, 100_000) {
+                let account = shares.account(now, &directory, "bulk");
+                account.record_use(Resource::Log, 100_000);
+                free_at = ms.max(free_at) + 1;
+                in_flight.push_back((free_at + commit_ms, ticket));
+                if ms >= 20_000 {
+                    sent += 1;
+                    longest_queue = (free_at - ms).max(longest_queue);
+                }
+            }
+        }
+        (sent / 100, longest_queue)
+    }
+
+    #[test]
+    fn the_window_follows_the_commit_latency_and_keeps_the_queue_short() {
+        let mut shares = with_active_neighbour();
+        for (start_ms, commit_ms, max_queue_ms) in [(0, 2, 25), (30_000, 60, 110), (60_000, 2, 25)]
+        {
+            let (percent, queue_ms) = saturate(&mut shares, start_ms, commit_ms);
+            assert!(percent >= 90, "{percent}% at {commit_ms} ms");
+            assert!(queue_ms <= max_queue_ms, "{queue_ms} at {commit_ms} ms");
+        }
     }
 
     #[test]

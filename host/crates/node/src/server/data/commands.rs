@@ -440,8 +440,12 @@ impl Commands {
             count: if leads { proposal.bodies().len() } else { 0 },
             log_bytes: Some(proposal.bytes()),
         };
-        let _permit = self.throttle.wait(work, deadline).await?;
-        self.replicas.propose(group, proposal, deadline).await
+        let permit = self.throttle.wait(work, deadline).await?;
+        let reply = self.replicas.propose(group, proposal, deadline).await?;
+        if let Some(permit) = permit {
+            permit.committed();
+        }
+        Ok(reply)
     }
 }
 

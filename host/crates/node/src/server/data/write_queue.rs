@@ -72,6 +72,14 @@ impl WriteQueue {
     }
 }
 
+impl WritePermit<'_> {
+    /// Releases the permit of a committed write, whose latency helps to size the window.
+    pub(crate) fn committed(self) {
+        let usage = &self.queue.cluster.usage;
+        usage.with(|shares, now, _| shares.record_commit(now, self.ticket));
+    }
+}
+
 impl Drop for WritePermit<'_> {
     fn drop(&mut self) {
         let usage = &self.queue.cluster.usage;

@@ -242,7 +242,7 @@ impl RelayExecutor {
         deadline: Instant,
     ) -> Result<LinkResponse, Failure> {
         self.check_running(group)?;
-        let _permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
+        let permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
             // Truncating is safe, because the outbox relay resends unanswered messages.
             let max_commands = self.batch_limit(group);
             commands.truncate(max_commands);
@@ -265,7 +265,11 @@ impl RelayExecutor {
             waiter: Some(waiter),
         };
         let answer = self.inbox.request_raw(deadline, event).await?;
-        LinkResponse::of(&answer).ok_or_else(|| {
+        let response = LinkResponse::of(&answer);
+        if let Some(permit) = permit.filter(|_| response.is_some()) {
+            permit.committed();
+        }
+        response.ok_or_else(|| {
             from_answer(answer)
                 .err()
                 .unwrap_or_else(|| FailureKind::Nonsense.into())
