@@ -58,11 +58,12 @@ fn an_fsm_has_no_more_places_if_its_name_is_spelled_in_many_ways() {
     let _turn = runner::turn();
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
     cluster.create_fsm("greedy-one", "kv", &[]);
     let waiting = (0..REQUESTS).map(|number| wait(&cluster, &spelled("greedy-one", number)));
     let _waiting: Vec<TcpStream> = waiting.collect();
     let answer = neighbour_hears(&cluster);
-    assert!(!answer.contains("\"busy\""), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
 
 #[test]
@@ -70,6 +71,7 @@ fn many_fsms_leave_a_place_for_another_one() {
     let _turn = runner::turn();
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
     let names: Vec<String> = (0..12).map(|number| format!("greedy-{number}")).collect();
     for name in &names {
         cluster.create_fsm(name, "kv", &[]);
@@ -80,5 +82,5 @@ fn many_fsms_leave_a_place_for_another_one() {
     };
     let _waiting: Vec<_> = names.iter().map(each).collect();
     let answer = neighbour_hears(&cluster);
-    assert!(!answer.contains("\"busy\""), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }

@@ -164,6 +164,11 @@ fn recreating_the_fsm_erases_the_answer_of_a_session() {
         &MANUAL.replace("snapshot restore shop", recreate),
     );
 
+    let saved = fs::read(cluster.folder().join("clean.snapshot")).unwrap();
+    assert!(
+        String::from_utf8_lossy(&saved).contains(SECRET),
+        "the saved snapshot has no session answer to erase"
+    );
     // The node would delete the upload after 20 minutes.
     for file in files(&cluster.data(1).join("snapshots")) {
         if file

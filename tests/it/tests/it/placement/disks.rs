@@ -1,29 +1,12 @@
 //! Moves that meet full disks and damaged files, or are cancelled.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use coracle_it::{Cluster, eventually, plugin};
 
 use super::{create, names, until_placed, upload};
+use crate::backups::files;
 use crate::rollback::{expect, ok};
-
-fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    paths
-        .flat_map(|path| {
-            if path.is_dir() {
-                files_below(&path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect()
-}
 
 #[test]
 fn a_full_node_is_relieved_and_a_drain_names_what_remains() {
@@ -73,7 +56,7 @@ fn a_cancelled_move_leaves_no_files_on_its_destination() {
             .run(cluster.client().set_replicas("t", replicas))
             .unwrap();
         eventually("the files on n2 to change", || {
-            let mut files = files_below(&cluster.data(2).join("snapshots"));
+            let mut files = files(&cluster.data(2).join("snapshots"));
             files.retain(|file| {
                 !file
                     .file_name()

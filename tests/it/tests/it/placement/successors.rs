@@ -39,7 +39,7 @@ fn start_with_waiting_learner(nodes: usize, placement: &str) -> (Cluster, String
     });
     ok(&cluster, "call probe grow mib=1");
     assert_eq!(cluster.fsm_status(1, "probe").unwrap().leader, Some(1));
-    assert!(!cluster.log(1).contains("change=auto voter n2"));
+    assert!(!cluster.log(1).contains(PROMOTION));
     (cluster, config)
 }
 
@@ -50,6 +50,7 @@ fn begin_placement(cluster: &Cluster, placement: &str) -> Output {
 
 #[test]
 fn an_additional_voter_gets_no_vote_until_it_has_applied_the_log() {
+    const PROMOTION: &str = "change=auto voter n2";
     let (mut cluster, config) = start_with_waiting_learner(3, "--node n1 --node n2 --node n3");
     restart_destination(&mut cluster, &config);
     ok(&cluster, "fsm place probe --node n1 --node n2 --node n3");
@@ -93,6 +94,10 @@ fn a_successor_gets_no_vote_until_it_has_applied_the_log() {
     let (mut cluster, config) = start_with_waiting_learner(2, "--node n2");
     restart_destination(&mut cluster, &config);
     until_placed(&cluster, &[0, 1]);
+    eventually("the promotion to be logged", || {
+        let log = cluster.log(1);
+        log.contains(PROMOTION).then_some(()).ok_or(log)
+    });
     ok(&cluster, "call probe grow mib=1");
 }
 
