@@ -8,6 +8,8 @@ use coracle_it::{Cluster, eventually};
 use super::until_placed;
 use crate::rollback::ok;
 
+const PROMOTION: &str = "change=auto voter n2";
+
 fn restart_destination(cluster: &mut Cluster, config: &str) {
     cluster.stop(2);
     fs::write(cluster.config(2), config).unwrap();
@@ -50,7 +52,6 @@ fn begin_placement(cluster: &Cluster, placement: &str) -> Output {
 
 #[test]
 fn an_additional_voter_gets_no_vote_until_it_has_applied_the_log() {
-    const PROMOTION: &str = "change=auto voter n2";
     let (mut cluster, config) = start_with_waiting_learner(3, "--node n1 --node n2 --node n3");
     restart_destination(&mut cluster, &config);
     ok(&cluster, "fsm place probe --node n1 --node n2 --node n3");
