@@ -140,7 +140,8 @@ impl Features {
     /// needed. Failure only causes a warning, so that backups work while a node is down or older.
     pub(crate) async fn prepare_restores(&self, deadline: Instant) {
         self.try_to_use(&BACKUP_FEATURES, deadline).await;
-        self.try_to_use(&[Feature::Operations], deadline).await;
+        self.try_to_use(&[Feature::Operations, Feature::Progress], deadline)
+            .await;
     }
 
     async fn try_to_use(&self, features: &[Feature], deadline: Instant) {
@@ -148,7 +149,7 @@ impl Features {
             if let Err(failure) = self.use_feature(feature, deadline).await {
                 warn!(
                     %feature, %failure,
-                    "restores need this feature: run `coracle feature use operations` when all nodes are up"
+                    "restores need this feature: set the backup schedule again when all nodes are up and upgraded"
                 );
                 return;
             }

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use coracle_client::{Code, CreateFsm, FsmToCreate, FsmToRestore, LinkToRestore, RestoreFsms};
+use coracle_client::{
+    BackupSchedule, Code, CreateFsm, FsmToCreate, FsmToRestore, LinkToRestore, RestoreFsms,
+};
 use coracle_it::{Cluster, TOKEN};
 use serde_json::{Value, json};
 
@@ -85,6 +87,28 @@ fn a_cluster_without_operations_tries_the_states_first_and_warns() {
             .operations,
         []
     );
+}
+
+#[test]
+fn a_backup_schedule_enables_the_features_that_a_restore_needs_while_a_node_is_down() {
+    let cluster = Cluster::start_as_upgraded();
+    ok(&cluster, "health --wait 1m");
+    let client = cluster.client_of(&[1]);
+    let saved = cluster.folder().join("saved").display().to_string();
+
+    cluster
+        .run(client.set_backup_schedule(&BackupSchedule::new(&saved, 3600, 2)))
+        .unwrap();
+
+    let features = cluster.run(client.releases()).unwrap().features;
+    for name in ["operations", "progress"] {
+        assert!(
+            features
+                .iter()
+                .any(|feature| feature.name == name && feature.in_use),
+            "{name}: {features:?}"
+        );
+    }
 }
 
 /// Uploads the current state of an fsm, and returns the request that restores it.
