@@ -11,7 +11,7 @@ use super::awaiting::{self, is_awaiting};
 use super::plan::{Job, Step, creation_request};
 use super::trial;
 use super::upload::Uploads;
-use crate::{Failure, console, progress};
+use crate::{Exit, Failure, console, progress};
 
 /// Restores the fsms of a cut, whose states are all uploaded. `reason` explains why an atomic restore is impossible.
 pub(super) async fn restore(
@@ -75,6 +75,7 @@ async fn restore_one(
     if job.result == Step::Created {
         create(job, client, saved).await?;
     }
+    check_not_recreated(job, client).await?;
     let fresh = job.result != Step::Replaced;
     let restored = client.restore_sized(job.fsm, Restore { image, fresh }, job.saved.chunks.bytes);
     match progress::during(&format!("restoring {}", job.fsm), restored).await {
@@ -86,6 +87,23 @@ async fn restore_one(
         }
         Err(error) => Err(job.refusal(error)),
     }
+}
+
+/// Fails if the name has passed to another fsm since the plan, possibly of another tenant. The uploads can take hours,
+/// and the request for a single restore identifies its fsm only by name.
+async fn check_not_recreated(job: &Job<'_>, client: &Client) -> Result<(), Failure> {
+    let name = job.fsm;
+    if let Some(planned) = &job.existing
+        && client.get_fsm(name).await?.group != planned.group
+    {
+        let message = format!(
+            "{name} was removed during the restore: the name now belongs to a different fsm"
+        );
+        return Err(
+            Failure::new(Exit::Conflict, message).hint(&format!("see `coracle fsm show {name}`"))
+        );
+    }
+    Ok(())
 }
 
 /// Creates an fsm that waits for its restore, or an fsm that serves immediately if the cluster cannot do that.

@@ -97,6 +97,41 @@ fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up()
 }
 
 #[test]
+fn a_restore_without_operations_does_not_overwrite_a_recreated_fsm() {
+    let cluster = Cluster::start_without_features();
+    add_notebooks(&cluster);
+    ok(&cluster, "backup saved");
+    let relay = Relay::to(cluster.http(1));
+    let ((arrive, arrived), (resume, resumed)) = (channel(), channel::<()>());
+    let resumed = Mutex::new(resumed);
+    relay.rule(move |step| {
+        if step == "after POST /v1/operations" {
+            arrive.send(()).unwrap();
+            let _ended = resumed.lock().unwrap().recv();
+        }
+        true
+    });
+    let line = format!(
+        "restore saved --fsm diary --replace --endpoint {}",
+        relay.url()
+    );
+
+    let message = thread::scope(|scope| {
+        let restore = scope.spawn(|| by(&cluster, TOKEN, &line, 6));
+        let resume = resume;
+        arrived.recv_timeout(FAILURE_TIMEOUT).unwrap();
+        ok(&cluster, "fsm remove diary");
+        ok(&cluster, "fsm create diary notebook");
+        super::note(&cluster, "kayak");
+        drop(resume);
+        restore.join().unwrap()
+    });
+
+    has(&message, "the name now belongs to a different fsm");
+    check_note(&cluster, "diary", "kayak");
+}
+
+#[test]
 fn of_a_restore_and_its_cancellation_exactly_one_succeeds() {
     let cluster = with_a_file();
     // That leaves the upload in the cluster.

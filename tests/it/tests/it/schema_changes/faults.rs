@@ -140,3 +140,32 @@ fn a_backup_during_an_upgrade_restores_the_old_plugin_and_all_rows() {
         assert!(!runs_v2(cluster));
     }
 }
+
+#[test]
+fn a_restore_without_operations_is_refused_during_a_conversion() {
+    let first = coracle_it::plugin("depot");
+    let mut cluster =
+        super::with_depot(Cluster::start_as_upgraded(), first.to_str().unwrap(), MANY);
+    ok(&cluster, "backup saved");
+    cluster.stop(3);
+    cluster.wait_for_leader();
+    let upgrade = spawn_upgrade(&cluster, &[]);
+    pause_midway(&cluster);
+
+    let restore = format!(
+        "restore {} --replace",
+        cluster.folder().join("saved").display()
+    );
+    expect(&cluster, &restore, CONFLICT, &["--cancel"]);
+
+    ok(&cluster, "upgrade shop/depot --cancel");
+    has(&finish(upgrade, CONFLICT), "was cancelled");
+    ok(&cluster, &restore);
+    assert_eq!(
+        cluster
+            .run(cluster.client().operations())
+            .unwrap()
+            .operations,
+        []
+    );
+}

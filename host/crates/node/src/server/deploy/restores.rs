@@ -31,7 +31,7 @@ use crate::server::artifacts::uses::ArtifactGuard;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::deploy::group_locks::GroupLocks;
-use crate::server::deploy::migrations::fills_own_indexes;
+use crate::server::deploy::migrations::{fills_own_indexes, in_progress};
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::storage_usage::reserve_queues;
 use crate::server::features::Features;
@@ -166,7 +166,12 @@ impl Restores {
         let upload = self.distribute(group, uploaded, point, deadline).await?;
         let (image, fills_indexes) = (upload.image, upload.fills_indexes);
         let (revisions, replicas) = (Arc::clone(&self.revisions), Arc::clone(&self.replicas));
+        let cluster = Arc::clone(&self.cluster);
         let enter = move |current_spec: MachineSpec, commit_index, deadline| async move {
+            // The restored rows would replace the record of the conversion, and so end the upgrade without a reason.
+            if let Some(pending) = cluster.workers.pending_migration(group) {
+                return Err(in_progress(&cluster, group, &pending));
+            }
             let revision = revisions.draft(
                 RevisionKind::Restore,
                 by,
