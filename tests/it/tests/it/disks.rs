@@ -6,6 +6,8 @@ mod volumes;
 use coracle_client::{Code, LeaderOrder};
 use coracle_it::{Cluster, eventually};
 
+use crate::backups::{has, ok};
+
 /// A low-water mark larger than any disk.
 const NO_ROOM: &str = "\n[storage]\nlow_water_bytes = 1125899906842624\n";
 
@@ -161,4 +163,48 @@ fn the_cache_of_compiled_code_may_be_deleted_while_the_node_runs() {
             .next()
             .is_some()
     );
+}
+
+#[test]
+fn a_restore_begins_only_if_a_majority_has_disk_space() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "apply kv put boat ark");
+    let image = ok(&cluster, "snapshot save kv file").parse().unwrap();
+    ok(&cluster, "apply kv put boat punt");
+    let (client, first) = (
+        cluster.client_of(&[1]),
+        format!("--endpoint {}", cluster.http(1)),
+    );
+    let fill_disk = |cluster: &mut Cluster, node| {
+        restart_with(cluster, node, NO_ROOM);
+        cluster.wait_for_node(node);
+        eventually("the full node to rejoin", || {
+            let leader = cluster.fsm_status(node, "kv")?.leader;
+            leader
+                .filter(|leader| *leader < node)
+                .ok_or_else(|| format!("{leader:?} leads"))
+        });
+    };
+    fill_disk(&mut cluster, 3);
+    ok(&cluster, &format!("{first} snapshot restore kv file"));
+    assert_eq!(ok(&cluster, &format!("{first} query kv get boat")), "ark");
+    ok(&cluster, &format!("{first} apply kv put boat skiff"));
+    fill_disk(&mut cluster, 2);
+
+    let restore = coracle_client::Restore {
+        image,
+        fresh: false,
+    };
+    let error = cluster
+        .run(client.restore_sized("kv", restore, 0))
+        .unwrap_err();
+
+    assert_eq!(error.code(), Some(Code::DiskFull), "{error}");
+    has(&error.to_string(), "bytes on n2");
+    assert_eq!(
+        cluster.run(client.operations()).unwrap().operations.len(),
+        1
+    );
+    assert_eq!(ok(&cluster, &format!("{first} query kv get boat")), "skiff");
 }

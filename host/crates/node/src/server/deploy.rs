@@ -16,6 +16,7 @@ pub(super) mod probations;
 pub(super) mod replays;
 pub(super) mod reservations;
 pub(super) mod restore_requests;
+mod restore_space;
 pub(super) mod restores;
 pub(super) mod retention;
 pub(super) mod revisions;

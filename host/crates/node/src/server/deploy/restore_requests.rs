@@ -27,11 +27,13 @@ use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::deploy::lifecycle::Lifecycle;
+use crate::server::deploy::restore_space::RequiredSpace;
 use crate::server::deploy::restores::Restores;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::features::Features;
 use crate::server::operations::outcome::{describe, failure_of};
 use crate::server::operations::{Operations, Support, random_key, whole_seconds};
+use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind};
@@ -50,6 +52,7 @@ pub(crate) trait HaltedFsms: Debug + Send + Sync {
 #[derive(Debug)]
 pub(crate) struct RestoreRequests {
     cluster: Arc<ClusterView>,
+    peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     artifacts: Arc<ArtifactStore>,
@@ -73,6 +76,7 @@ impl RestoreRequests {
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
+            peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             artifacts: Arc::clone(&parts.artifacts),
@@ -197,6 +201,7 @@ impl RestoreRequests {
             true => self.health.halted_fsms(deadline).await,
             false => BTreeMap::new(),
         };
+        let mut space = RequiredSpace::default();
         for wanted in request.fsms {
             let target = match &wanted.create {
                 Some(create) => {
@@ -212,6 +217,7 @@ impl RestoreRequests {
                 .image_here(image, &self.cluster.nodes.serving())
                 .await?;
             bytes = bytes.saturating_add(file.bytes);
+            space.add(&self.cluster.directory(), &target, file.bytes);
             let (ordered, unordered): (Vec<_>, Vec<_>) =
                 wanted.hooks.into_iter().partition(|(_, hook)| hook.ordered);
             links.extend(unordered.into_iter().map(|(link, hook)| RestoreLink {
@@ -229,6 +235,9 @@ impl RestoreRequests {
                     .collect(),
             });
         }
+        space
+            .check(&self.artifacts.room, &self.peers, deadline)
+            .await?;
         links.extend(request.links.into_iter().map(|link| RestoreLink {
             from: link.from,
             link: link.name,
