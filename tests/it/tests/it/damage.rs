@@ -196,6 +196,13 @@ fn a_damaged_plugin_is_named_and_fetched_again() {
     let bytes = files(&cluster.data(3), "wasm").remove(0);
     damage(&bytes, 64);
     std::fs::remove_dir_all(cluster.compiled()).unwrap();
+    // The limit for uploads must not apply to a plugin that the cluster has already accepted.
+    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
+    std::fs::write(
+        cluster.config(3),
+        config + "\n[limits]\nplugin_bytes = 1024\n",
+    )
+    .unwrap();
 
     cluster.start_node(3);
 

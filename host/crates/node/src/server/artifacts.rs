@@ -71,8 +71,6 @@ pub(super) struct ArtifactStore {
     upload_owners: UploadOwners,
     peers: Arc<Peers>,
     cluster: Arc<ClusterView>,
-    /// The maximum size of a fetched plugin.
-    max_plugin_bytes: usize,
     /// The maximum state size of a new fsm.
     max_snapshot_bytes: u64,
     /// The maximum size of a new fsm's rows.
@@ -140,7 +138,6 @@ impl ArtifactStore {
             skip_holds,
             peers,
             cluster,
-            max_plugin_bytes: usize::try_from(config.limits.plugin_bytes).unwrap_or(usize::MAX),
             max_snapshot_bytes: config.max_snapshot_bytes(),
             max_store_bytes: config.most_limits().store_bytes,
         })
@@ -283,7 +280,7 @@ impl ArtifactStore {
 
     async fn fetch_plugin(&self, source: NodeId, digest: Digest) -> Result<Bytes, FetchError> {
         let reader = self.peers.fetch(source, &Bulk::Plugin { digest }).await?;
-        let bytes = reader.read_all(self.max_plugin_bytes).await?;
+        let bytes = reader.read_all(plugins::MAX_PLUGIN_BYTES as usize).await?;
         // Nodes of release 0.2.0 send their file without verifying it.
         let is_sound = move || {
             (plugins::digest_of(&bytes) == digest)

@@ -25,7 +25,7 @@ const LOG_TARGET: &str = "coracle_node::server::library::plugins";
 const FOLDER: &str = "plugins";
 
 /// The hard limit on a plugin's size, regardless of the configuration of the node that accepted it.
-const MAX_PLUGIN_BYTES: u64 = 256 << 20;
+pub(super) const MAX_PLUGIN_BYTES: u64 = 256 << 20;
 
 /// The delay before a failed compilation for an fsm is retried. An attempt may use minutes of processor time.
 const COMPILE_PAUSE: Duration = Duration::from_secs(60);
