@@ -25,11 +25,17 @@ pub(crate) fn remedy(cluster: &Cluster, problem: &str) -> String {
     })
 }
 
-/// Runs every command that a hint quotes, in order, for the fsm `kv` and the backups in `saved`. Returns their output.
-pub(crate) fn follow(cluster: &Cluster, hint: &str) -> String {
+/// Returns the commands that a hint quotes, without the program's name.
+pub(crate) fn quoted_commands(hint: &str) -> Vec<&str> {
     let quoted = hint.split('`').skip(1).step_by(2);
     let lines = Vec::from_iter(quoted.filter_map(|text| text.strip_prefix("coracle ")));
     assert!(!lines.is_empty(), "no command in: {hint}");
+    lines
+}
+
+/// Runs every command that a hint quotes, in order, for the fsm `kv` and the backups in `saved`. Returns their output.
+pub(crate) fn follow(cluster: &Cluster, hint: &str) -> String {
+    let lines = quoted_commands(hint);
     let run = |line: &&str| {
         ok(
             cluster,

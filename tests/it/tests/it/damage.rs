@@ -2,8 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle_client::FsmState;
+use coracle_client::{FsmState, MemberRole};
 use coracle_it::Cluster;
+
+use crate::advice::quoted_commands;
+use crate::backups::ok;
 
 fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -45,12 +48,27 @@ fn a_damaged_log_stops_the_node_and_the_others_go_on() {
     let status = cluster.wait_for_exit(2);
 
     assert!(!status.success());
-    assert!(cluster.log(2).contains("log"), "{}", cluster.log(2));
     cluster.coracle_ok(&["apply", "kv", "put", "b", "2"]);
     assert_eq!(
         cluster.coracle_ok(&["query", "kv", "get", "a"]).trim_end(),
         "1"
     );
+
+    let log = cluster.log(2);
+    let (_, hint) = log.rsplit_once("To replace the node").expect(&log);
+    let commands = quoted_commands(hint);
+    let ticket = ok(&cluster, commands[0]);
+    assert_eq!(commands[1], "start NEW_FOLDER --join TICKET");
+    let new = cluster.start_joining(&ticket);
+    cluster.wait_for_role(new, MemberRole::Learner);
+    ok(&cluster, &commands[2].replace("NEW", &format!("n{new}")));
+    ok(&cluster, &format!("{} --wait 1m", commands[3]));
+
+    // Without n1, only the new node can complete a majority.
+    cluster.stop(1);
+    cluster.wait_for_fsm_leader("kv");
+    assert_eq!(ok(&cluster, "query kv get b"), "2");
+    cluster.converged_chain("kv");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::schedule::listed;
 use super::{by, files, has, json, ok};
+use crate::advice::follow;
 
 /// One node, and a backup for each of these values.
 fn with_backups<const N: usize>(values: [&str; N]) -> (Cluster, [String; N]) {
@@ -144,12 +145,32 @@ fn a_backup_survives_a_prune_while_its_manifest_is_missing() {
     let saved = cluster.folder().join("saved").display().to_string();
     let warnings =
         || String::from_utf8(cluster.coracle(&["backup", "list", &saved]).stderr).unwrap();
-    has(&warnings(), &format!("prune LOCATION --id {first}"));
-    assert_eq!(
-        ok(&cluster, &format!("backup prune saved --id {first}")),
-        first
-    );
+    assert_eq!(follow(&cluster, &warnings()), first);
     assert!(!warnings().contains(&first));
+    ok(&cluster, "restore saved --fsm kv --as copy");
+    assert_eq!(ok(&cluster, "query copy get boat"), "skiff");
+}
+
+#[test]
+fn the_hint_of_a_blocked_prune_removes_only_the_backup_that_blocks_it() {
+    let (cluster, [first, second, _]) = with_backups(["ark", "punt", "skiff"]);
+    fs::remove_file(manifest(&cluster, &first)).unwrap();
+    fs::write(
+        cluster
+            .folder()
+            .join(format!("saved/published/{first}.chunks")),
+        "damaged",
+    )
+    .unwrap();
+    let output = by(&cluster, TOKEN, "backup prune saved --keep 1", 1);
+    let (_, hint) = output.split_once("nothing was removed").unwrap();
+
+    assert_eq!(follow(&cluster, hint), first);
+
+    ok(&cluster, "backup verify saved --all");
+    assert_eq!(ok(&cluster, "backup prune saved --keep 1"), second);
+    ok(&cluster, "restore saved --fsm kv --as copy");
+    assert_eq!(ok(&cluster, "query copy get boat"), "skiff");
 }
 
 #[test]

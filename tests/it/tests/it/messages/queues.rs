@@ -8,6 +8,7 @@ use super::{
     CONFLICT, MONEY, NOT_FOUND, answered, assert_moved, command, create, drained, fails_with,
     link_when, linked, query, refused, to, transfer, wait_for_finding, wait_for_metric, when,
 };
+use crate::advice::quoted_commands;
 use crate::backups::{self, has, ok};
 use crate::probe::{ANSWER_TIMEOUT, until_watchers};
 use crate::rollback::crash;
@@ -78,15 +79,18 @@ fn a_queue_grows_without_its_receiver_and_does_not_shrink_below_its_backlog() {
 fn a_backlog_keeps_its_link_and_both_fsms_until_it_is_given_up() {
     let mut cluster = without_the_receiver();
     transfer(&cluster, "nobody", 5);
-    for line in [
+    let hints = [
         "fsm unlink bank savings",
         "fsm remove bank",
         "fsm remove savings",
-    ] {
-        has(&refused(&cluster, line, CONFLICT), "--give-up");
+    ]
+    .map(|line| refused(&cluster, line, CONFLICT));
+    let give_up = quoted_commands(&hints[0])[0];
+    for hint in &hints {
+        assert_eq!(quoted_commands(hint)[0], give_up, "{hint}");
     }
 
-    ok(&cluster, "fsm unlink bank savings --give-up");
+    ok(&cluster, give_up);
 
     assert_eq!(answered(&cluster, "outcome"), ["unknown"]);
     command(&cluster, "bank", "transfer", to("ann", 1)).unwrap_err();
