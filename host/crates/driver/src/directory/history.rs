@@ -11,7 +11,7 @@ use std::fmt;
 
 use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::fsms::Fsms;
 use super::pages::Pages;
@@ -252,7 +252,8 @@ impl History {
 }
 
 /// The histories of all fsms, encoded as a list. Clones share unchanged data.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct Histories(Pages<GroupId, History>);
 
 impl Histories {
@@ -327,32 +328,8 @@ impl Histories {
     }
 }
 
-impl PartialEq for Histories {
-    fn eq(&self, other: &Self) -> bool {
-        self.iter().eq(other.iter())
-    }
-}
-
-impl Eq for Histories {}
-
 impl fmt::Debug for Histories {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
-    }
-}
-
-impl Serialize for Histories {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Vec::from_iter(self.iter()).serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Histories {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut all = Self::default();
-        for (group, history) in std::collections::BTreeMap::deserialize(deserializer)? {
-            all.0.insert(group, history);
-        }
-        Ok(all)
     }
 }

@@ -71,9 +71,6 @@ impl<'a> Founding<'a> {
             ancestors: saved.ancestors.clone(),
         });
         for (name, tenant) in &inventory.tenants {
-            new.state
-                .features
-                .insert(Feature::Operations.name().to_owned());
             new.apply(C::Ownership(OwnershipStep::RestoreTenant {
                 name: name.clone(),
                 id: tenant.id.map(|id| Digest(id.0)),
@@ -91,9 +88,6 @@ impl<'a> Founding<'a> {
         // The backup schedule is not copied, because a cluster restored as a test would then write to the original
         // cluster's repository.
         if saved.is_scheduled {
-            new.state
-                .features
-                .insert(Feature::Operations.name().to_owned());
             new.apply(C::Recovery(RecoveryStep::RequireBackupReview))?;
         }
         if inventory.tokens.len() > MAX_ACCESS_TOKENS {

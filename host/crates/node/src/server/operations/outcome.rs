@@ -76,17 +76,13 @@ pub(crate) fn is_restore(operation: &Operation) -> bool {
 
 /// The groups that a restore has created for missing or halted fsms.
 pub(crate) fn created_groups(operation: &Operation) -> impl Iterator<Item = GroupId> {
-    let states = match &operation.kind {
-        OperationKind::Restore { states, .. } => states.as_slice(),
-        _ => &[],
-    };
-    let pairs = states.iter().zip(&operation.members);
-    pairs
-        .filter(|(state, _)| {
+    operation
+        .restores()
+        .filter(|(_, state)| {
             matches!(
                 state.target,
                 RestoreTarget::New { .. } | RestoreTarget::Halted { .. }
             )
         })
-        .filter_map(|(_, member)| member.group)
+        .filter_map(|(member, _)| member.group)
 }
