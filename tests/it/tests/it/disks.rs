@@ -9,9 +9,9 @@ use coracle_it::{Cluster, eventually};
 use crate::backups::{has, ok};
 
 /// A low-water mark larger than any disk.
-const NO_ROOM: &str = "\n[storage]\nlow_water_bytes = 1125899906842624\n";
+pub(crate) const NO_ROOM: &str = "\n[storage]\nlow_water_bytes = 1125899906842624\n";
 
-fn restart_with(cluster: &mut Cluster, id: u64, settings: &str) {
+pub(crate) fn restart_with(cluster: &mut Cluster, id: u64, settings: &str) {
     cluster.stop(id);
     let text = std::fs::read_to_string(cluster.config(id)).unwrap();
     std::fs::write(cluster.config(id), text + settings).unwrap();

@@ -200,6 +200,11 @@ pub enum Event {
     /// The peers that would not take over leadership from this unfit node, because they are unfit, drained or
     /// unreachable.
     Unwilling(BTreeSet<NodeId>),
+    /// This node sends webhooks for a group that it leads. If the node becomes unfit in this term, it delays the
+    /// group's transfer until [`HooksDrained`](Self::HooksDrained).
+    HooksStarted(GroupId),
+    /// The group has no webhook request in flight, and its log has the results of earlier requests.
+    HooksDrained(GroupId),
     /// Whether the node is still [comparing](crate::timekeeper::Standing::Comparing) its clock. Commands wait
     /// meanwhile.
     Comparing(bool),

@@ -18,13 +18,15 @@ pub enum Unfit {
     Clock,
     /// A log write has stalled, so the groups that the node leads cannot commit.
     Stall,
+    /// The disk is so full that the node accepts no entries from other leaders. Accompanies [`Disk`](Self::Disk).
+    DiskExhausted,
 }
 
 impl Unfit {
     /// Returns the name shown by `status` and `/readyz`.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Disk => "disk",
+            Self::Disk | Self::DiskExhausted => "disk",
             Self::Clock => "clock",
             Self::Stall => "stall",
         }
@@ -65,6 +67,11 @@ impl Fitness {
 
     pub(super) fn is_unfit(&self) -> bool {
         !self.reasons.is_empty()
+    }
+
+    /// Returns true if the node is unfit, but its log can still take entries for a while.
+    pub(super) fn allows_drain(&self) -> bool {
+        self.is_unfit() && !self.has(Unfit::Stall) && !self.has(Unfit::DiskExhausted)
     }
 
     /// Returns the effective election priority.

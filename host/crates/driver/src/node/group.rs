@@ -497,6 +497,7 @@ impl Group {
     fn on_leader_changed(&mut self, turn: &mut Turn<'_>, term: Term, leader: Option<ReplicaId>) {
         (self.replica.term, self.replica.leader) = (term, leader);
         self.proposals.on_leader_changed(turn);
+        self.hand_over.on_leader_changed();
         let timeout = turn.config.raft.election_timeout;
         self.changes
             .on_leader_changed(self.replica.leads(), turn.now, timeout);

@@ -218,6 +218,14 @@ impl Groups<'_> {
             Event::Unfit(why, on) => self.set_unfit(turn, why, on),
             Event::LowSpace(on) => self.set_unfit(turn, Unfit::Disk, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
+            Event::HooksStarted(group) => {
+                self.with(turn, group, |hosted, _| hosted.hand_over.on_hooks_started());
+            }
+            Event::HooksDrained(group) => {
+                self.with(turn, group, |hosted, turn| {
+                    hosted.hand_over.on_hooks_drained(turn.now)
+                });
+            }
             Event::InquireMembership { group, voters } => {
                 self.with(turn, group, |hosted, turn| hosted.inquire(turn, voters));
             }

@@ -178,6 +178,15 @@ impl Node {
             .collect()
     }
 
+    /// Returns the groups whose leadership transfer waits for [`Event::HooksDrained`].
+    pub fn groups_awaiting_drain(&self) -> Vec<GroupId> {
+        let waiting = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.hand_over.is_draining());
+        waiting.map(|(id, _)| *id).collect()
+    }
+
     /// Returns the groups that this node leads and that have a timer due at the wall-clock time `time`.
     pub fn groups_with_due_timers(&self, time: u64) -> Vec<GroupId> {
         let due = self

@@ -327,6 +327,7 @@ fn tasks(services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&services.divergence).compare_chains()),
         tokio::spawn(Arc::clone(&services.clocks).compare_clocks()),
         tokio::spawn(Arc::clone(&services.leaderships).find_successors()),
+        tokio::spawn(Arc::clone(&services.leaderships).drain_hooks_while_unfit()),
         tokio::spawn(Arc::clone(&services.balancer).rebalance_after_restart()),
         tokio::spawn(Arc::clone(&services.balancer).hand_over_while_compiling()),
         tokio::spawn(

@@ -227,7 +227,10 @@ impl Inbox {
     /// Sets whether commands from other leaders are accepted. If not, they are dropped and the leader resends them. A
     /// lagging node still votes and learns of removals, whereas a failed log write would stop the node.
     pub(super) fn set_accepts_commands(&self, has_room: bool) {
-        self.is_full.store(!has_room, Ordering::Relaxed);
+        let is_full = !has_room;
+        if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
+            self.push(Event::Unfit(coracle_driver::Unfit::DiskExhausted, is_full));
+        }
     }
 
     /// Returns true if commands from other leaders are dropped for lack of disk space.

@@ -3,6 +3,7 @@
 //! To *drain* a node is to transfer all its leaderships away, and to *spread* is to balance leaders across nodes. A
 //! node is *unfit* if a local problem, such as a full disk or a wrong clock, keeps it from leading.
 
+mod hook_drains;
 pub(super) mod spread;
 
 use std::collections::{BTreeMap, BTreeSet};

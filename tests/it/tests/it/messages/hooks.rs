@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::fs;
+use std::sync::{Mutex, mpsc};
 
 use coracle_client::LinkState;
 use coracle_it::{Cluster, HOOK_SECRET, HookRequest, HookResponse, HookServer};
@@ -13,6 +14,8 @@ use super::{
     when,
 };
 use crate::backups::{files, has, ok};
+use crate::disks::{NO_ROOM, restart_with};
+use crate::probe::ANSWER_TIMEOUT;
 use crate::rollback::crash;
 
 /// The bytes of [`HOOK_SECRET`]. No four bytes of it or of [`PATH`] occur elsewhere, so compression does not hide them.
@@ -27,7 +30,10 @@ fn linking(address: impl Display) -> String {
 
 /// One node, on which `bank` has the hook `billing`.
 fn hooked(server: &HookServer, settings: &str) -> Cluster {
-    let cluster = Cluster::start_with(1, settings);
+    with_hook(Cluster::start_with(1, settings), server)
+}
+
+fn with_hook(cluster: Cluster, server: &HookServer) -> Cluster {
     create(&cluster, "bank");
     fs::write(cluster.folder().join("secret"), HOOK_SECRET).unwrap();
     ok(
@@ -301,5 +307,36 @@ fn a_404_is_retried_across_a_planned_restart_until_the_period_is_lowered() {
         "a log line",
         || Ok(cluster.log(1)),
         |log| log.contains("a message without a callback was dropped"),
+    );
+}
+
+#[test]
+fn a_leader_that_runs_low_on_disk_space_keeps_serving_until_its_webhook_is_answered() {
+    let ((arrived, arrival), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+    let released = Mutex::new(released);
+    let server = HookServer::start(move |_| {
+        arrived.send(()).unwrap();
+        let _closed = released.lock().unwrap().recv();
+        HookResponse::status(402)
+    });
+    let mut cluster = with_hook(Cluster::start(3), &server);
+    ok(&cluster, "config set storage.use_reserve true --all-nodes");
+    restart_with(&mut cluster, 1, NO_ROOM);
+    ok(&cluster, "health --wait 1m");
+    ok(&cluster, "leader transfer n1 --fsm bank");
+    charge(&cluster, 5);
+    arrival.recv_timeout(ANSWER_TIMEOUT).unwrap();
+
+    ok(&cluster, "config unset storage.use_reserve --all-nodes");
+    super::wait_for_finding(&cluster, "n1 is not ready: the free space");
+    charge(&cluster, 7);
+    drop(release);
+
+    drained(&cluster, "bank", "billing");
+    assert_eq!(answered(&cluster, "outcome"), ["refused", "refused"]);
+    when(
+        "another leader",
+        || Ok(cluster.fsm_status(2, "bank").map(|status| status.leader)),
+        |leader| matches!(leader, Ok(Some(2 | 3))),
     );
 }

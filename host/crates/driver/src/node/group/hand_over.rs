@@ -7,6 +7,9 @@
 //! An unfit node also backs off if leadership keeps returning. It may be the only voter that is meant to remain, in
 //! which case the others can be removed only while it leads.
 //!
+//! An unfit node first lets the host *drain* a group's webhooks: finish the requests in flight and log their results.
+//! The group keeps serving meanwhile, because the node would store the same entries as a follower.
+//!
 //! A node is *unfit* while it should not lead, for example because its disk is nearly full.
 
 use std::time::Duration;
@@ -32,6 +35,21 @@ const BACKOFF_LIMIT: Duration = Duration::from_secs(60);
 /// The election timeouts within which leadership counts as having returned to an unfit node. Also its maximum backoff.
 const UNFIT_TIMEOUTS: u32 = 10;
 
+/// The maximum time for which a transfer waits for the host to drain webhooks.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The state of the webhooks that this node sends for a group in the current term.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Hooks {
+    #[default]
+    Unused,
+    Active,
+    Draining {
+        until: Instant,
+    },
+    Drained,
+}
+
 /// Whether a hand-over is being tried, and when it is tried again.
 #[derive(Debug, Default)]
 pub(in crate::node) struct HandOver {
@@ -47,9 +65,52 @@ pub(in crate::node) struct HandOver {
     next_unfit_backoff: Duration,
     /// The time until which the node keeps leadership despite being unfit.
     unfit_backoff_until: Instant,
+    hooks: Hooks,
 }
 
 impl HandOver {
+    pub(super) fn on_leader_changed(&mut self) {
+        self.hooks = Hooks::Unused;
+    }
+
+    pub(in crate::node) fn on_hooks_started(&mut self) {
+        if self.hooks == Hooks::Unused {
+            self.hooks = Hooks::Active;
+        }
+    }
+
+    pub(in crate::node) fn on_hooks_drained(&mut self, now: Instant) {
+        if self.is_draining() {
+            (self.hooks, self.due) = (Hooks::Drained, Some(now));
+        }
+    }
+
+    pub(in crate::node) fn is_draining(&self) -> bool {
+        matches!(self.hooks, Hooks::Draining { .. })
+    }
+
+    /// Returns true if another node could take over, and the transfer only waits for webhooks.
+    fn awaits_drain(&self, replica: &Replica, turn: &Turn<'_>) -> bool {
+        matches!(self.hooks, Hooks::Active | Hooks::Draining { .. })
+            && turn.shared.fitness.allows_drain()
+            && !replica.health.is_stalled()
+            && self.next_target(replica, turn).is_some()
+    }
+
+    /// Begins, expires or cancels the drain that precedes a transfer.
+    fn update_drain(&mut self, replica: &Replica, turn: &Turn<'_>) {
+        let is_leaving =
+            replica.should_hand_over(turn) && self.next_target(replica, turn).is_some();
+        self.hooks = match self.hooks {
+            Hooks::Draining { .. } | Hooks::Drained if !is_leaving => Hooks::Active,
+            Hooks::Active if is_leaving && self.awaits_drain(replica, turn) => Hooks::Draining {
+                until: turn.now + DRAIN_TIMEOUT,
+            },
+            Hooks::Draining { until } if until <= turn.now => Hooks::Drained,
+            unchanged => unchanged,
+        };
+    }
+
     pub(super) fn forget_transfers(&mut self) {
         (self.done, self.backoff) = (None, Duration::ZERO);
     }
@@ -81,9 +142,9 @@ impl HandOver {
         replica: &Replica,
         turn: &Turn<'_>,
     ) -> Option<NotApplied> {
-        if !turn.shared.fitness.has(Unfit::Disk)
-            && replica.health.availability != Availability::NoRoom
-        {
+        let lacks_space = turn.shared.fitness.has(Unfit::Disk)
+            || replica.health.availability == Availability::NoRoom;
+        if !lacks_space || self.awaits_drain(replica, turn) {
             return None;
         }
         let is_due = self.due.is_some_and(|at| at <= turn.now);
@@ -146,12 +207,14 @@ impl HandOver {
             return None;
         }
         self.due = None;
+        self.update_drain(replica, turn);
         if !replica.should_hand_over(turn) {
             return None;
         }
         let timeout = turn.config.raft.election_timeout;
         self.due = Some(turn.now + timeout);
         if self.in_flight.is_none()
+            && !self.awaits_drain(replica, turn)
             && let Some(to) = self.next_target(replica, turn)
         {
             let id = TransferId(turn.shared.next_id());

@@ -154,6 +154,36 @@ fn an_unfit_node_has_a_low_priority_whatever_it_is_given_meanwhile() {
     assert_eq!(bench.node.config.raft.priority, 9);
 }
 
+/// Returns a leader with webhooks whose disk has just become nearly full.
+fn draining() -> Bench {
+    let mut bench = of_three();
+    let unfit = Event::Unfit(crate::Unfit::Disk, true);
+    let out = bench.turn([Event::HooksStarted(GROUP), unfit]);
+    assert_eq!(handed_to(&out).count(), 0);
+    assert_eq!(bench.node.groups_awaiting_drain(), [GROUP]);
+    bench
+}
+
+#[test]
+fn an_unfit_leader_waits_for_its_webhooks_unless_its_log_fails_or_the_drain_times_out() {
+    for event in [
+        Event::HooksDrained(GROUP),
+        Event::Unfit(crate::Unfit::DiskExhausted, true),
+        Event::Unfit(crate::Unfit::Stall, true),
+    ] {
+        assert_eq!(handed_to(&draining().turn([event])).count(), 1);
+    }
+    assert_eq!(rests(&mut draining(), 1), (NodeId(2), 600));
+}
+
+#[test]
+fn a_draining_leader_accepts_commands_only_while_another_node_could_take_over() {
+    let mut bench = draining();
+    assert!(bench.turn([propose(1, b"a")]).answers.is_empty());
+    let out = bench.turn([unwilling(&[2, 3]), propose(2, b"b")]);
+    assert_eq!(out.answers, [(WaiterId(2), refused(NotApplied::DiskFull))]);
+}
+
 fn unwilling(nodes: &[u64]) -> Event {
     Event::Unwilling(nodes.iter().copied().map(NodeId).collect())
 }

@@ -89,6 +89,11 @@ impl RelayExecutor {
         })
     }
 
+    /// Tells consensus that an automatic leadership transfer of `group` should wait for its webhooks.
+    pub(super) fn announce_hooks(&self, group: GroupId) {
+        self.inbox.push(Event::HooksStarted(group));
+    }
+
     /// Performs one action. `routes` must be those that the outbox relay was polled with. `draining` cancels unsent
     /// hook requests.
     pub(super) async fn perform(

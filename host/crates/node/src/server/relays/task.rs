@@ -270,7 +270,11 @@ impl Poller {
         let (now, time) = (self.shared.clock.now(), self.cluster.time.now());
         let state = &mut *self.shared.state();
         if self.routes_index.replace(index) != Some(index) {
+            let had_hooks = !state.routes.hooks.is_empty();
             state.routes = Arc::new(directory.routes(self.group));
+            if !had_hooks && !state.routes.hooks.is_empty() {
+                self.executor.announce_hooks(self.group);
+            }
         }
         for action in state.relay.poll(now, time, &view, &state.routes) {
             let (executor, routes) = (Arc::clone(&self.executor), Arc::clone(&state.routes));
