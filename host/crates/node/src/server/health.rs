@@ -5,6 +5,7 @@
 
 pub(super) mod availability;
 mod backups;
+mod disks;
 mod halted;
 mod limits;
 mod links;
@@ -39,6 +40,7 @@ use self::progress::Samples;
 use self::stuck::Stuck;
 use self::work::{WorkProblems, WorkReport};
 use crate::server::alarm::Alarm;
+use crate::server::artifacts::disk_space::SpaceChecker;
 use crate::server::artifacts::plugins::Plugins;
 use crate::server::clocks::Clocks;
 use crate::server::cluster::ClusterView;
@@ -99,6 +101,9 @@ pub(crate) struct Report {
     /// The node has too little disk space to lead an fsm. With `is_full`, it cannot follow one either.
     is_short: bool,
     is_full: bool,
+    refuses_uploads: bool,
+    /// The setting `storage.use_reserve` is on.
+    uses_reserve: bool,
     /// The node refuses clients, because it has lost contact with the leader of the directory.
     is_isolated: bool,
     /// The report may omit fsms that have problems.
@@ -178,6 +183,7 @@ pub(crate) struct Monitor {
     fsms: Arc<Fsms>,
     relays: Arc<RelayManager>,
     plugins: Arc<Plugins>,
+    space: SpaceChecker,
     eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
     alarm: Alarm,
@@ -206,6 +212,7 @@ impl Monitor {
             fsms: Arc::clone(&parts.fsms),
             relays: Arc::clone(relays),
             plugins: Arc::clone(&parts.artifacts.plugins),
+            space: parts.artifacts.room.clone(),
             eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
             alarm: parts.alarm.clone(),
@@ -493,6 +500,8 @@ impl Monitor {
             links: links::findings(linked.into_iter(), &locked),
             is_short: self.eligibility.has(Unfit::Disk),
             is_full: self.inbox.is_full(),
+            refuses_uploads: self.space.check(0, 0).is_err(),
+            uses_reserve: self.settings.get().storage.use_reserve,
             halted: self.halted_here(),
             zone: self.settings.file.zone.clone(),
             commit_zones: self.settings.get().raft.commit_zones as usize,

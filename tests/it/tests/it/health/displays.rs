@@ -161,3 +161,14 @@ fn a_restart_never_makes_an_fsm_that_waits_for_its_restore_healthy() {
         });
     }
 }
+
+#[test]
+fn refused_uploads_and_an_unprotected_reserve_degrade_health_but_do_not_block_a_wait() {
+    let mut cluster = Cluster::start(1);
+    let (reserve, uploads) = ("n1 lets commands use its reserved", "space for uploads");
+    ok(&cluster, "config set storage.use_reserve true");
+    wait_for_health(&cluster, 1, &[reserve]);
+    assert!(!ok(&cluster, "health --wait 1m").contains(uploads));
+    crate::disks::restart_with(&mut cluster, 1, crate::disks::NO_ROOM);
+    has(&ok(&cluster, "health --wait 1m"), uploads);
+}

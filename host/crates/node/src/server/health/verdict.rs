@@ -12,7 +12,7 @@ use coracle_driver::rollback::probations::AutomaticRollback;
 use coracle_proto::{GroupId, NodeId};
 
 use super::availability::{OutageCause, Voters};
-use super::{ClockProblem, ReplicaProblem, Survey};
+use super::{ClockProblem, ReplicaProblem, Survey, disks};
 
 /// The maximum number of fsms named in a finding. The rest are only counted.
 const MAX_NAMED: usize = 5;
@@ -244,7 +244,10 @@ fn node_findings(node: NodeId, survey: &Survey) -> Vec<Finding> {
             "see `coracle time rewind`",
         ),
     });
-    findings.chain(time).collect()
+    findings
+        .chain(time)
+        .chain(disks::findings(node, report))
+        .collect()
 }
 
 #[cfg(test)]
