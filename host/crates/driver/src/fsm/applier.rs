@@ -233,6 +233,7 @@ impl Applier {
             failures: replicated.failures(),
             totals: Totals {
                 beginnings: guest.histories_begun(),
+                last_drop: replicated.last_drop(),
                 ..replicated.stats().report(self.totals)
             },
             memory_bytes: guest.live().map_or(0, Instance::memory_bytes),
@@ -448,6 +449,7 @@ impl Applier {
             .host_state_mut()
             .map(HostState::take_dropped);
         for work in dropped.unwrap_or_default() {
+            self.replicated.record_drop(time);
             self.totals.count_dropped(time, &work);
             self.guest.published().publish_dropped(time, work);
         }

@@ -98,7 +98,7 @@ pub use comparison::{Comparison, Difference, TimerState};
 pub use convert::{ConvertError, convert};
 pub use difference_summary::{DifferenceSummary, ValueDifference};
 pub use dormancy::Trap;
-pub use dropped::{DROP_REPORT_PERIOD, Dropped, DroppedWork};
+pub use dropped::{DROP_REPORT_PERIOD, Dropped, DroppedWork, LastDrop};
 pub use effects::Change;
 pub use flatten::Extents;
 pub use freshness::Freshness;

@@ -13,6 +13,7 @@ use coracle_contract::{Digest, Draws, Environment, Limits, MachineSpec, Schema, 
 use coracle_proto::{Configuration, GroupId, Index, LogId, Term};
 
 use super::chain::{Chain, ChainHead, ChainLink};
+use super::dropped::LastDrop;
 use super::effects::{Change, Effects};
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::HostState;
@@ -233,6 +234,15 @@ impl ReplicatedState {
 
     pub(super) fn stats(&self) -> &PluginStats {
         &self.sessions.stats
+    }
+
+    pub(super) fn last_drop(&self) -> Option<LastDrop> {
+        self.sessions.last_drop
+    }
+
+    /// Records that an entry with this time has dropped a message or timer.
+    pub(super) fn record_drop(&mut self, time: u64) {
+        self.sessions.last_drop = Some(LastDrop(time));
     }
 
     /// Replaces the plugin statistics, and returns the previous ones.

@@ -9,6 +9,7 @@ use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Machines, Schema, Sink, Source, method_of};
 use coracle_proto::GroupId;
 
+use super::dropped::LastDrop;
 use super::header::{HeaderError, SnapshotHeader};
 use super::host_state::HostState;
 use super::label::Label;
@@ -193,6 +194,7 @@ pub(super) fn write_sessions(
     let mut records = label
         .chain(mark)
         .chain(sessions.stats.encode().map(Ok))
+        .chain(sessions.last_drop.map(LastDrop::encode).map(Ok))
         .chain(records)
         .chain(host_state)
         .peekable();
@@ -262,6 +264,8 @@ pub(super) fn read_sessions(
             sessions.mark = Some(mark);
         } else if is_past_keys && let Some(stats) = PluginStats::decode(record) {
             sessions.stats = stats;
+        } else if is_past_keys && let Some(time) = LastDrop::decode(record) {
+            sessions.last_drop = Some(time);
         } else if is_past_keys {
             sessions.restore(postcard::from_bytes(record)?);
         } else if record.is_empty() {

@@ -6,7 +6,7 @@
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;
 
-use super::dropped::{Dropped, DroppedWork};
+use super::dropped::{Dropped, DroppedWork, LastDrop};
 use super::runs::EntryResult;
 use super::verdict::{Explanations, Verdict};
 use crate::task::Outcome;
@@ -61,6 +61,8 @@ pub struct Totals {
     pub dropped_messages: Dropped,
     /// Timers that were discarded without success.
     pub dropped_timers: Dropped,
+    /// When a message or timer was last dropped. This field survives a restart.
+    pub last_drop: Option<LastDrop>,
 }
 
 /// Tracks which recent commands exceeded a limit.

@@ -112,7 +112,7 @@ fn every_display_counts_unavailable_and_under_replicated_fsms() {
 
 #[test]
 fn dropped_work_degrades_health_but_does_not_block_a_wait() {
-    let cluster = probe::start(1, "");
+    let mut cluster = probe::start(1, "");
     let dropped = || {
         metric(
             &cluster,
@@ -128,6 +128,11 @@ fn dropped_work_degrades_health_but_does_not_block_a_wait() {
     );
     wait_for_health(&cluster, 1, &["probe: messages or timers were dropped"]);
     assert_eq!(dropped(), 1.0);
+    has(&ok(&cluster, "health --wait 1m"), "were dropped");
+
+    ok(&cluster, "snapshot take probe");
+    cluster.stop(1);
+    cluster.start_node(1);
     has(&ok(&cluster, "health --wait 1m"), "were dropped");
 }
 

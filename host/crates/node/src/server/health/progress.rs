@@ -103,7 +103,7 @@ impl Monitor {
 
     pub(super) fn has_dropped_work(&self, status: &WorkerStatus) -> bool {
         let (totals, now) = (&status.totals, self.cluster.time.now());
-        totals.dropped_messages.is_recent(now) || totals.dropped_timers.is_recent(now)
+        totals.last_drop.is_some_and(|time| time.is_recent(now))
     }
 
     fn has_overdue_timer(&self, status: &WorkerStatus) -> bool {
