@@ -51,6 +51,7 @@ use crate::server::consensus::Inbox;
 use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::consensus::log_writer::Backlog;
 use crate::server::fsms::Fsms;
+use crate::server::membership::recoveries::Recoveries;
 use crate::server::peers::Peers;
 use crate::server::placement::mover::Mover;
 use crate::server::relays::RelayManager;
@@ -190,6 +191,7 @@ pub(crate) struct Monitor {
     clocks: Arc<Clocks>,
     backlog: Arc<Backlog>,
     mover: Arc<Mover>,
+    recoveries: Arc<Recoveries>,
     stuck: Mutex<Stuck>,
     samples: Mutex<Samples>,
     /// The groups to examine. A group remains while it [is suspect](Self::is_suspect).
@@ -203,6 +205,7 @@ impl Monitor {
         clocks: &Arc<Clocks>,
         relays: &Arc<RelayManager>,
         mover: &Arc<Mover>,
+        recoveries: &Arc<Recoveries>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
@@ -219,6 +222,7 @@ impl Monitor {
             clocks: Arc::clone(clocks),
             backlog: Arc::clone(&parts.backlog),
             mover: Arc::clone(mover),
+            recoveries: Arc::clone(recoveries),
             stuck: Mutex::default(),
             samples: Mutex::default(),
             work_list: Mutex::new(WorkList::new(Subscriber::Health)),
@@ -561,12 +565,8 @@ impl Monitor {
         let survey = self.survey(deadline).await;
         let nodes = self.cluster.nodes.serving();
         let (directory, now) = (self.cluster.directory(), self.cluster.time.seconds());
-        let mut health = verdict::evaluate(
-            &directory,
-            &nodes,
-            &survey,
-            lost::findings(&directory, &survey),
-        );
+        let lost = lost::findings(&directory, &survey, &self.recoveries, deadline).await;
+        let mut health = verdict::evaluate(&directory, &nodes, &survey, lost);
         operations::add(&mut health, &directory);
         limits::add(&mut health, &survey);
         links::add(&mut health, &survey);

@@ -174,7 +174,8 @@ impl Services {
         let leaderships = LeadershipManager::new(&parts, &relays);
         let load = LoadReporter::new(&parts);
         let mover = Mover::new(&parts, &load);
-        let monitor = Monitor::new(&parts, &clocks, &relays, &mover);
+        let recoveries = Recoveries::new(&parts, &features);
+        let monitor = Monitor::new(&parts, &clocks, &relays, &mover, &recoveries);
         let placements = Placements::new(&parts, &features, &mover);
         let starts = StartMonitor::new(&parts);
         let creator = Creator::new(&parts, &mover, &starts);
@@ -238,7 +239,7 @@ impl Services {
             restores,
             trials: Trials::new(&parts, &histories, &plans, &rollbacks),
             rollbacks,
-            recoveries: Recoveries::new(&parts, &features),
+            recoveries,
             skips: Skips::new(&parts),
             divergence: Arc::clone(&divergence),
             inventories: InventoryBuilder::new(&parts),

@@ -3,14 +3,23 @@
 //! The options are ordered by the data that they keep. Removing an fsm is never advised while a usable replica answers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use coracle_client::{Condition, Finding};
 use coracle_driver::directory::{DirectoryState, Fsm};
+use coracle_driver::recovery::PlanError;
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
+use tokio::time::{Instant, timeout_at};
 
 use super::verdict::name_list;
 use super::{ReplicaProblem, Survey};
+use crate::server::membership::recoveries::Recoveries;
+use crate::server::replicas::halfway;
+
+/// The time limit for checking that the advised recoveries would be accepted. The advice for the remaining fsms relies
+/// on the health reports alone.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The facts that determine the advice for an fsm. Fsms with the same situation share a finding.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +32,8 @@ struct Situation {
     staying: Vec<NodeId>,
     /// If no replica survives, the removed nodes whose data directories may still hold a replica.
     to_salvage: Vec<NodeId>,
+    /// A running node has a release that cannot recover an fsm.
+    needs_upgrade: bool,
     recovery_state: RecoveryState,
 }
 
@@ -30,17 +41,42 @@ struct Situation {
 enum RecoveryState {
     Recovering(NodeId),
     Survivors(Vec<NodeId>),
+    /// The replicas that answer are halted, still starting or without a state, so a recovery would be refused.
+    Unusable(Vec<NodeId>),
+    /// The group's own configuration, which differs from the directory's record, has a reachable majority.
+    Electing,
     /// No usable replica answers. Contains the newest complete scheduled backup of the fsm.
     Lost(Option<String>),
     Retiring,
 }
 
-pub(super) fn findings(directory: &DirectoryState, survey: &Survey) -> Vec<Finding> {
-    let mut situations = BTreeMap::<Situation, Vec<&str>>::new();
+pub(super) async fn findings(
+    directory: &DirectoryState,
+    survey: &Survey,
+    recoveries: &Recoveries,
+    deadline: Instant,
+) -> Vec<Finding> {
+    let deadline = halfway(deadline).min(Instant::now() + CHECK_TIMEOUT);
+    let mut lost = Vec::new();
     for (name, fsm) in directory.fsms.iter() {
-        if let Some(situation) = Situation::of(directory, fsm, survey) {
-            situations.entry(situation).or_default().push(name);
+        if let Some(situation) = Situation::of(directory, fsm, survey, None) {
+            lost.push((name.as_str(), fsm, situation));
         }
+    }
+    let mut situations = BTreeMap::<Situation, Vec<&str>>::new();
+    for (name, fsm, mut situation) in lost {
+        if matches!(situation.recovery_state, RecoveryState::Survivors(_)) {
+            if recoveries.needs_upgrade() {
+                situation.needs_upgrade = true;
+            } else if Instant::now() < deadline
+                && let Ok(Some(obstacle)) =
+                    timeout_at(deadline, recoveries.obstacle(fsm.group, deadline)).await
+                && let Some(revised) = Situation::of(directory, fsm, survey, Some(&obstacle))
+            {
+                situation = revised;
+            }
+        }
+        situations.entry(situation).or_default().push(name);
     }
     situations
         .iter()
@@ -49,7 +85,13 @@ pub(super) fn findings(directory: &DirectoryState, survey: &Survey) -> Vec<Findi
 }
 
 impl Situation {
-    fn of(directory: &DirectoryState, fsm: &Fsm, survey: &Survey) -> Option<Self> {
+    /// `obstacle` is the reason why a recovery would be refused, if known.
+    fn of(
+        directory: &DirectoryState,
+        fsm: &Fsm,
+        survey: &Survey,
+        obstacle: Option<&PlanError>,
+    ) -> Option<Self> {
         let (present, members) = (fsm.present(), &directory.members);
         let source = directory
             .recovery_of(fsm.group)
@@ -62,6 +104,9 @@ impl Situation {
             voters.iter().partition(|node| survey.contains_key(*node));
         if source.is_none() && up.len() >= majority(voters.len()) {
             return None;
+        }
+        if let Some(PlanError::NotLeaving(nodes)) = obstacle {
+            down = Vec::from_iter(nodes | &BTreeSet::from_iter(down));
         }
         down.retain(|node| !members.is_removed(*node));
         let is_usable = |node: &NodeId| {
@@ -88,11 +133,18 @@ impl Situation {
             _ if fsm.retiring => RecoveryState::Retiring,
             Some(source) => RecoveryState::Recovering(source),
             None if survivors.is_empty() => RecoveryState::Lost(newest_backup(directory, fsm)),
-            None => RecoveryState::Survivors(survivors),
+            None => match obstacle {
+                Some(PlanError::HasMajority) => RecoveryState::Electing,
+                Some(PlanError::NoSurvivor) => RecoveryState::Unusable(survivors),
+                _ => RecoveryState::Survivors(survivors),
+            },
         };
         let holders = present.voters.union(&present.learners).copied();
         let to_salvage = Vec::from_iter(holders.filter(|node| {
-            matches!(recovery_state, RecoveryState::Lost(_)) && members.is_removed(*node)
+            matches!(
+                recovery_state,
+                RecoveryState::Lost(_) | RecoveryState::Unusable(_)
+            ) && members.is_removed(*node)
         }));
         let halted = survey.iter().filter(|(_, report)| {
             let trouble = report.troubles.get(&fsm.group.0);
@@ -103,14 +155,17 @@ impl Situation {
                     Some(ReplicaProblem::Stuck | ReplicaProblem::NoSnapshot)
                 )
         });
+        // Do not advise removing nodes before it is known whether the replica becomes usable.
+        let may_remove = !matches!(recovery_state, RecoveryState::Unusable(_));
         Some(Self {
             to_restart: halted.map(|(node, _)| *node).collect(),
             staying: down
                 .iter()
                 .copied()
-                .filter(|node| members.check_staying(*node).is_ok())
+                .filter(|node| may_remove && members.check_staying(*node).is_ok())
                 .collect(),
             to_salvage,
+            needs_upgrade: false,
             down,
             recovery_state,
         })
@@ -136,6 +191,19 @@ impl Situation {
                      recover {name} --yes`"
                 ),
             ),
+            RecoveryState::Unusable(nodes) => (
+                Condition::Unavailable,
+                format!("{NO_MAJORITY}, and the replica on {} has no usable state", node_list(nodes)),
+                "check the health again. If the replica remains unusable, restore the fsm from a backup: see \"An fsm \
+                 has lost its majority\" in docs/operators/placement.md".to_owned(),
+            ),
+            RecoveryState::Electing => {
+                return Finding::new(
+                    Condition::Unavailable,
+                    format!("{}: a change of the voters is incomplete", name_list(names)),
+                    "wait, and start any nodes that are down. The reachable voters can elect a leader",
+                );
+            }
             RecoveryState::Lost(Some(backup)) => (
                 Condition::Unavailable,
                 format!("{NO_MAJORITY}, and no usable replica is reachable"),
@@ -189,6 +257,9 @@ impl Situation {
                  fsm\" in docs/operators/placement.md. Only if that data is gone, ",
                 node_list(&self.to_salvage)
             );
+        }
+        if self.needs_upgrade {
+            steps += "upgrade all running nodes to this release, then ";
         }
         let needs_force = directory.loses_named_voters(|node| self.down.contains(node));
         for node in &self.staying {

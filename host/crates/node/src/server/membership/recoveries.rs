@@ -115,6 +115,20 @@ impl Recoveries {
         Ok(description)
     }
 
+    /// Returns true if a running node prevents every recovery, because its release is too old.
+    pub(crate) fn needs_upgrade(&self) -> bool {
+        self.features.is_known_to_lack(Feature::Operations)
+    }
+
+    /// Returns the reason why a recovery would be refused now. Returns `None` if there is none, or if a node does not
+    /// answer.
+    pub(crate) async fn obstacle(&self, group: GroupId, deadline: Instant) -> Option<PlanError> {
+        let survey = self.survey(group, deadline).await.ok()?;
+        let directory = self.cluster.directory();
+        let (_, fsm) = directory.fsm_of(group)?;
+        RecoveryPlan::make(&directory, fsm, &survey, self.cluster.time.now() / 1000).err()
+    }
+
     /// Describes this node's replica of a group.
     pub(crate) async fn survivor_here(&self, group: GroupId) -> Result<Option<Survivor>, Failure> {
         let status = self.inbox.inspect(move |node| node.status(group)).await;
@@ -147,7 +161,7 @@ impl Recoveries {
     ) -> Result<(GroupId, RecoveryPlan), ApiError> {
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(name, deadline).await?;
-        if self.features.is_known_to_lack(Feature::Operations) {
+        if self.needs_upgrade() {
             let message =
                 "a node runs a release that cannot recover an fsm: upgrade all running nodes first";
             return Err(Failure::not_applied(Code::Conflict, message).into());
