@@ -143,9 +143,8 @@ fn a_backup_during_an_upgrade_restores_the_old_plugin_and_all_rows() {
 
 #[test]
 fn a_restore_without_operations_is_refused_during_a_conversion() {
-    let first = coracle_it::plugin("depot");
-    let mut cluster =
-        super::with_depot(Cluster::start_as_upgraded(), first.to_str().unwrap(), MANY);
+    let first = plugin("depot");
+    let mut cluster = with_depot(Cluster::start_as_upgraded(), first.to_str().unwrap(), MANY);
     ok(&cluster, "backup saved");
     cluster.stop(3);
     cluster.wait_for_leader();
