@@ -86,6 +86,8 @@ features! {
     Progress = "progress",
     /// Plugins that import the interface `rows`.
     Rows = "rows",
+    /// The corrected rules for applying entries, which docs/internals/formats.md lists.
+    Corrections = "corrections",
 }
 
 impl Feature {

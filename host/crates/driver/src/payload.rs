@@ -11,6 +11,7 @@
 //! Checkpoint, Export, Retire, Rewind, RewindWithHooks, Start: nothing
 //! CreateFrom:        digest of the image [32] and a MachineSpec, in postcard | u8 1 if it fills indexes
 //! Delivery:          a DeliveryHeader in postcard | frame           the messages of a link, which are commands
+//! PriorityDelivery:  like Delivery
 //! Link:              a LinkEntry in postcard
 //! Migration:         a MigrationEntry in postcard
 //! Operation:         an OperationEntry in postcard
@@ -86,6 +87,7 @@ const LINK: u8 = 18;
 const MIGRATION: u8 = 19;
 const OPERATION: u8 = 20;
 const RECOVERY: u8 = 21;
+const PRIORITY_DELIVERY: u8 = 22;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -195,6 +197,17 @@ pub enum Body {
 }
 
 impl Body {
+    /// Lets the messages of a delivery send on a queue that is within its capacity, even if they then exceed it.
+    /// Clients never exceed the capacity, so they cannot starve such messages. Other entries are returned unchanged.
+    /// Requires the feature `corrections`.
+    #[must_use]
+    pub fn with_priority(mut self) -> Self {
+        if let Self::Commands(batch) = &mut self {
+            batch.has_priority = batch.delivery.is_some();
+        }
+        self
+    }
+
     /// The upload that this entry loads in order to restore it.
     pub fn restored_upload(&self) -> Option<Digest> {
         match self {
@@ -254,6 +267,7 @@ pub struct Batch {
     frame: Bytes,
     /// The header of a message delivery. Requires the feature `messages`.
     delivery: Option<Box<DeliveryHeader>>,
+    has_priority: bool,
 }
 
 /// The host's metadata for a run of commands.
@@ -308,12 +322,18 @@ impl Batch {
             bodies,
             frame,
             delivery: Some(Box::new(header)),
+            has_priority: false,
         })
     }
 
     /// Returns the delivery header if the commands are messages. Their run then belongs to no client session.
     pub fn delivery(&self) -> Option<&DeliveryHeader> {
         self.delivery.as_deref()
+    }
+
+    /// See [`Body::with_priority`].
+    pub fn has_priority(&self) -> bool {
+        self.has_priority
     }
 
     /// Returns the number of commands, which is never 0.
@@ -371,6 +391,7 @@ impl Batch {
     pub(crate) fn unkeyed(mut self) -> Self {
         self.headers.iter_mut().for_each(|header| header.key = None);
         (self.runs, self.tentative, self.delivery) = (Vec::new(), Vec::new(), None);
+        self.has_priority = false;
         self
     }
 
@@ -553,6 +574,7 @@ fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
 /// Encodes a host entry, or any other body that [`decode`] has read.
 pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
     let kind = match body {
+        Body::Commands(batch) if batch.has_priority => PRIORITY_DELIVERY,
         Body::Commands(batch) if batch.delivery.is_some() => DELIVERY,
         Body::Commands(_) => COMMANDS,
         Body::Link(_) => LINK,
@@ -718,10 +740,10 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         MIGRATION => Body::Migration(reader.record()?),
         OPERATION => Body::Operation(reader.record()?),
         LINK => Body::Link(reader.record()?),
-        DELIVERY => Body::Commands(Batch::of_delivery(
-            reader.record()?,
-            rest(payload, &mut reader),
-        )?),
+        DELIVERY | PRIORITY_DELIVERY => Body::Commands(Batch {
+            has_priority: kind == PRIORITY_DELIVERY,
+            ..Batch::of_delivery(reader.record()?, rest(payload, &mut reader))?
+        }),
         TIMERS => Body::Timers {
             founders: reader.founders()?,
         },
@@ -758,6 +780,7 @@ fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError
         bodies,
         frame,
         delivery: None,
+        has_priority: false,
     })
 }
 

@@ -69,9 +69,6 @@ impl CallApplier<'_> {
             .and_then(|lockstep| lockstep.guide.as_mut());
         if let Some(guide) = &guide {
             plan.withhold(&guide.withheld());
-            if batch.delivery().is_some() {
-                plan.postpone_like(&guide.verdicts);
-            }
         }
         let mut effects = if self.lookahead.skips(position.index) {
             // Take a snapshot soon, so that later replicas need not know about the skip.

@@ -51,6 +51,12 @@ impl<'a> EntryExecutor<'a> {
         }
     }
 
+    /// See [`Body::with_priority`](crate::payload::Body::with_priority).
+    pub(super) fn with_priority(mut self, has_priority: bool) -> Self {
+        self.sends.has_priority = has_priority;
+        self
+    }
+
     pub(super) fn spent(&self) -> ExecutionCost {
         self.spent
     }

@@ -39,6 +39,8 @@ pub(super) struct RecordedCall {
 pub(super) struct RecordedBatch {
     pub(super) verdicts: Vec<Verdict>,
     pub(super) steps: Vec<RecordedCall>,
+    /// Whether the original entry was a delivery with priority. The replay gets its messages as plain commands.
+    pub(super) has_priority: bool,
     /// The data needed to recreate the first replica's instance before the batch.
     pub(super) first: (WorkerContext, GroupId, Published),
     /// The random bytes of each command that shared a call, computed on demand.

@@ -55,7 +55,8 @@ pub(super) fn call(
     failures: u32,
 ) -> Result<Effects, StopReason> {
     let mut execution = BatchExecution {
-        executor: EntryExecutor::new(guest, environment, host_state),
+        executor: EntryExecutor::new(guest, environment, host_state)
+            .with_priority(batch.has_priority()),
         batch,
         host_state,
         limits,

@@ -195,15 +195,6 @@ impl Plan {
         }
     }
 
-    /// In the replay of a delivery, leaves out the messages that the original entry left to a later delivery.
-    pub(super) fn postpone_like(&mut self, original: &[Verdict]) {
-        for (action, verdict) in self.actions.iter_mut().zip(original) {
-            if matches!(verdict, Verdict::OutOfOrder | Verdict::Suspended) {
-                *action = Action::Respond(Verdict::OutOfOrder);
-            }
-        }
-    }
-
     /// Returns the ordinals of the commands to run.
     pub(super) fn calls(&self) -> Vec<usize> {
         let ordinals = 0..self.actions.len();

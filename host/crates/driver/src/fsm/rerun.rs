@@ -213,6 +213,7 @@ impl Rerun {
                 first.guest().published().clone(),
             ),
             shares: None,
+            has_priority: batch.has_priority(),
         };
         self.other.applier().lockstep().guide = Some(guide);
         let unkeyed = Body::Commands(batch.clone().unkeyed());

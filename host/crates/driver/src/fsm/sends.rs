@@ -28,6 +28,8 @@ pub(super) struct SendTracker<'a> {
     kept: BytesByLink,
     /// The bytes sent by the call that is not yet kept or undone.
     last: BytesByLink,
+    /// See [`Body::with_priority`](crate::payload::Body::with_priority).
+    pub(super) has_priority: bool,
 }
 
 impl<'a> SendTracker<'a> {
@@ -36,6 +38,7 @@ impl<'a> SendTracker<'a> {
             host_state,
             kept: BytesByLink::new(),
             last: BytesByLink::new(),
+            has_priority: false,
         }
     }
 
@@ -117,6 +120,8 @@ impl<'a> SendTracker<'a> {
             return Ok(queued <= limit.saturating_mul(ANSWER_RESERVE));
         }
         let answers = self.host_state.timers().answers().get(link);
-        Ok(queued + answers.map_or(0, |pending| pending.bytes) <= limit)
+        let may_overfill = self.has_priority && queue.policy.defers_incoming;
+        let counted = if may_overfill { queued - bytes } else { queued };
+        Ok(counted + answers.map_or(0, |pending| pending.bytes) <= limit)
     }
 }

@@ -247,6 +247,17 @@ fn the_payloads_of_the_feature_messages_have_their_golden_bytes() {
 }
 
 #[test]
+fn a_delivery_with_priority_has_its_golden_bytes() {
+    let body = delivery(header(), 2).into_body().unwrap();
+    check(
+        "golden/payload-priority.v1.hex",
+        &[("delivery", body.with_priority())],
+        |body| encode_host(0x0102, [9; 32], body).to_vec(),
+        |bytes| decode(&Bytes::copy_from_slice(bytes)).unwrap().body,
+    );
+}
+
+#[test]
 fn a_malformed_delivery_makes_no_entry() {
     for (fsm, digests, commands) in [
         ("bank", 0, 0),

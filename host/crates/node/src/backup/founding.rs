@@ -59,6 +59,7 @@ impl<'a> Founding<'a> {
             Feature::VerifiedBackups,
             Feature::Operations,
             Feature::Progress,
+            Feature::Corrections,
         ];
         new.state.features = inventory.features.clone();
         new.state

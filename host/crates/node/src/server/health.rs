@@ -595,6 +595,10 @@ impl Monitor {
                 Feature::TimerOrder,
                 "after an outage, timers may fire out of the order of their due times",
             )),
+            (directory.uses(Feature::Messages) && directory.uses(Feature::Progress)).then_some((
+                Feature::Corrections,
+                "clients that keep a queue full can hold up incoming messages",
+            )),
             directory.fsms.values().next().map(|_| {
                 (
                     Feature::Operations,

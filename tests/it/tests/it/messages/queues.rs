@@ -224,3 +224,28 @@ fn an_answer_that_its_method_refuses_stays_until_it_is_retried_or_dropped() {
         assert_eq!(query(&cluster, "bank", "books")["refunded"], 7, "{flag}");
     }
 }
+
+#[test]
+fn clients_cannot_fill_a_queue_against_incoming_messages_and_a_waiting_message_is_reported() {
+    let mut cluster = without_the_receiver();
+    cluster.start_node(3);
+    create(&cluster, "shop");
+    ok(&cluster, "fsm link shop savings --to bank");
+    let relay = |cluster: &Cluster| ok(cluster, "call shop relay link=savings hops=2");
+    relay(&cluster);
+    drained(&cluster, "shop", "savings");
+    drained(&cluster, "bank", "savings");
+    cluster.kill(3);
+    (0..3).for_each(|_| transfer(&cluster, "ann", 1));
+
+    relay(&cluster);
+    relay(&cluster);
+
+    link_when(&cluster, "bank", "savings", |link| {
+        link.full && link.backlog == 4
+    });
+    link_when(&cluster, "shop", "savings", |link| link.backlog == 1);
+    cluster.start_node(3);
+    assert_eq!(drained(&cluster, "shop", "savings").outcomes["ok"], 3);
+    assert!(!drained(&cluster, "bank", "savings").full);
+}

@@ -121,10 +121,11 @@ impl InventoryBuilder {
             inventory.tokens = tokens(&directory);
             inventory.settings = self.explicit_settings();
             inventory.features = directory.features.clone();
-            // Older programs refuse a backup that names an unknown feature, so omit these two features. Older programs
+            // Older programs refuse a backup that names an unknown feature, so omit these features. Older programs
             // can safely ignore the data that they add.
             inventory.features.remove(Feature::Operations.name());
             inventory.features.remove(Feature::Progress.name());
+            inventory.features.remove(Feature::Corrections.name());
         } else {
             // A plugin may use tables even if its fsm has no rows yet. The saved states do not reveal that, so list the
             // table features that the cluster uses.

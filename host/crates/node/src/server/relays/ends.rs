@@ -86,7 +86,10 @@ impl Ends {
         Self {
             index: view.index,
             outgoing: outgoing
-                .map(|(link, queue)| (link.clone(), SendingEnd::of(queue, time)))
+                .map(|(link, queue)| {
+                    let answer_bytes = view.answers.get(link).map_or(0, |pending| pending.bytes);
+                    (link.clone(), SendingEnd::of(queue, answer_bytes, time))
+                })
                 .collect(),
             incoming: incoming.collect(),
             answer_bytes: answers
@@ -119,14 +122,17 @@ impl Ends {
 }
 
 impl SendingEnd {
-    fn of(queue: &Outgoing, time: u64) -> Self {
+    fn of(queue: &Outgoing, answer_bytes: u64, time: u64) -> Self {
+        // An incoming message waits at its sender, so the queue has no record of it.
+        let defers_messages =
+            queue.policy.defers_incoming && queue.bytes() + answer_bytes > queue.queue_bytes;
         let oldest = queue.messages(0).next();
         let outcomes = MessageOutcome::ALL.map(|outcome| outcome.name().to_owned());
         Self {
             generation: queue.generation,
             state: queue.state,
             is_hook: queue.is_hook,
-            is_full: queue.is_full,
+            is_full: queue.is_full || defers_messages,
             sent: queue.sent,
             backlog: queue.backlog() as u64,
             bytes: queue.bytes(),

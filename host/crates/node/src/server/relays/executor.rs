@@ -11,6 +11,7 @@ use std::time::Duration;
 use coracle_client::{Code, FsmState};
 use coracle_driver::Event;
 use coracle_driver::directory::{DirectoryCommand, LinkStep, tenant_of};
+use coracle_driver::features::Feature;
 use coracle_driver::links::{
     Action, ActionId, Attempt, LinkEntry, LinkRequest, LinkResponse, Queued, Route, Routes,
 };
@@ -264,6 +265,10 @@ impl RelayExecutor {
         let entry = parcel.into_body();
         let entry =
             entry.map_err(|error| Failure::not_applied(Code::BadRequest, error.to_string()))?;
+        let entry = match self.cluster.directory().uses(Feature::Corrections) {
+            true => entry.with_priority(),
+            false => entry,
+        };
         let event = |waiter| Event::ProposeHost {
             group,
             entry,

@@ -153,3 +153,27 @@ fn incoming_messages_keep_waiting_for_a_queue_that_a_restore_holds() {
         assert!(rig.queue().policy.defers_incoming);
     });
 }
+
+#[test]
+fn one_message_with_priority_passes_a_queue_that_clients_have_filled_also_in_a_replay() {
+    let mut pair = Pair::new();
+    pair.to.open(first_route(HOOK, MIN_QUEUE_BYTES));
+    pair.to.change(LinkEntry::SetPolicy {
+        link: LINK.into(),
+        generation: 1,
+        change: PolicyChange::DeferIncoming(true),
+    });
+    pair.to.call(&["send out (note)"; 4]);
+    pair.from
+        .call(&["ask out (add got 1;send out (note))(add $ 1)"; 2]);
+    let delivery = pair.intercept().into_body().unwrap();
+    pair.to.host(delivery.clone());
+    assert_eq!((pair.paid().0, pair.to.queue().backlog()), (0, 3));
+    pair.to.host(delivery.with_priority());
+    assert_eq!((pair.paid().0, pair.to.queue().backlog()), (1, 4));
+
+    pair.to.assert_repeatable();
+    assert_eq!(rerun(&mut pair.to, "sound").0.sends.count, 0);
+    replay(&mut pair.to);
+    assert_eq!(pair.paid().0, 1);
+}
