@@ -350,3 +350,18 @@ fn a_restore_replaces_a_sole_replica_with_damaged_rows() {
         ok(&cluster, "health --wait 1m");
     }
 }
+
+#[test]
+fn health_does_not_advise_a_recovery_from_a_replica_with_damaged_rows() {
+    let mut cluster = filled(3, "scrub_interval_ms = 200\n");
+    ok(&cluster, "fsm place rows --node n2,n3");
+    checkpoint(&cluster);
+    crate::advice::wait_until_current(&cluster, 2, FSM);
+    crate::advice::lose_node_3(&mut cluster);
+    cut_files(&cluster, 2);
+    let hint = crate::advice::remedy(&cluster, "no usable");
+    assert!(
+        hint.starts_with("restart n2") && !hint.contains("fsm recover"),
+        "{hint}"
+    );
+}
