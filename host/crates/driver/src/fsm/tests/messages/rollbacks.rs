@@ -173,7 +173,7 @@ fn one_message_with_priority_passes_a_queue_that_clients_have_filled_also_in_a_r
     assert_eq!((pair.paid().0, pair.to.queue().backlog()), (1, 4));
 
     pair.to.assert_repeatable();
-    assert_eq!(rerun(&mut pair.to, "sound").0.sends.count, 0);
+    assert_eq!(rerun(&pair.to, "sound").0.sends.count, 0);
     replay(&mut pair.to);
     assert_eq!(pair.paid().0, 1);
 }
