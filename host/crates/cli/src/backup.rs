@@ -15,7 +15,7 @@ use clap::{Args, Subcommand};
 use coracle_backup::{Key, Manifest};
 use serde_json::json;
 
-pub(crate) use self::schedule::schedule_command;
+pub(crate) use self::schedule::{location_arguments, schedule_command};
 use self::selection::{LocationArgs, ScopeArgs};
 use super::{Failure, Global, console};
 use coracle_node::backup::layout::{failed, sync};

@@ -6,10 +6,9 @@ use std::str::FromStr;
 
 use clap::Args;
 use coracle_client::node_id;
-use coracle_contract::printable;
 use coracle_proto::NodeId;
 
-use super::backup::schedule_command;
+use super::backup::{location_arguments, schedule_command};
 use super::failure::Exit;
 use super::{Failure, Global, console, start};
 use coracle_node::config::Config;
@@ -256,15 +255,13 @@ pub(super) fn replay_warning(fsm: &str) -> String {
 /// Explains the suspended pruning. Backups may contain the only copy of data that the surviving logs lack.
 fn backup_advice(backups: &ScheduleReport) -> String {
     let schedule = &backups.schedule;
-    let to = printable(&schedule.to);
-    let key = schedule.key_file.as_ref();
-    let key = key.map_or_else(String::new, |file| format!(" --key {}", printable(file)));
+    let location = location_arguments(schedule);
     format!(
         "BACKUPS: the schedule continues, but prunes nothing, because a backup may be newer than these logs. Once \
          the nodes run, take the ID of the last backup from before the loss. The second command restores the lost \
          fsms and replaces nothing. The third restores a copy to compare with an fsm that may be older than its \
-         backup. The last resumes pruning:\n  coracle backup list {to}{key}\n  coracle restore {to}{key} --id \
-         ID\n  coracle restore {to}{key} --id ID --fsm NAME --as COPY\n  {}",
+         backup. The last resumes pruning:\n  coracle backup list {location}\n  coracle restore {location} --id \
+         ID\n  coracle restore {location} --id ID --fsm NAME --as COPY\n  {}",
         schedule_command(schedule)
     )
 }

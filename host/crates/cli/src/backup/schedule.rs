@@ -86,17 +86,29 @@ impl Schedule {
 
 /// Returns the command line that sets this schedule.
 pub(crate) fn schedule_command(schedule: &BackupSchedule) -> String {
-    let key = schedule
-        .key_file
-        .as_ref()
-        .map_or_else(String::new, |file| format!(" --key {file}"));
+    let location = location_arguments(schedule);
     let verify = schedule.verify_every_seconds;
     let verify = verify.map_or_else(String::new, |seconds| format!(" --verify-every {seconds}s"));
-    let (to, every, keep) = (&schedule.to, schedule.every_seconds, schedule.keep);
-    printable(&format!(
-        "coracle backup schedule {to}{key} --every {every}s --keep {keep}{verify}"
-    ))
-    .into_owned()
+    let (every, keep) = (schedule.every_seconds, schedule.keep);
+    format!("coracle backup schedule {location} --every {every}s --keep {keep}{verify}")
+}
+
+/// Returns the arguments that name the schedule's location and key in a shell command.
+pub(crate) fn location_arguments(schedule: &BackupSchedule) -> String {
+    let location = shell_quote(&schedule.to);
+    match &schedule.key_file {
+        Some(file) => format!("{location} --key {}", shell_quote(file)),
+        None => location,
+    }
+}
+
+/// Quotes a path if a POSIX shell would otherwise split or expand it.
+fn shell_quote(path: &str) -> String {
+    let is_literal = |byte: u8| byte.is_ascii_alphanumeric() || b"/:._-".contains(&byte);
+    if path.bytes().all(is_literal) {
+        return path.to_owned();
+    }
+    format!("'{}'", printable(path).replace('\'', "'\\''"))
 }
 
 pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure> {
@@ -184,4 +196,25 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     });
     let rows = Vec::from_iter([head.map(str::to_owned).to_vec()].into_iter().chain(rows));
     console::data(&format!("\n{}", console::table(&rows)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_suggested_command_quotes_paths_for_a_shell() {
+        for (path, quoted) in [
+            ("s3://bucket/prod-1", "s3://bucket/prod-1"),
+            ("/mnt/my backups", "'/mnt/my backups'"),
+            ("/mnt/it's/$HOME", r"'/mnt/it'\''s/$HOME'"),
+        ] {
+            let mut schedule = BackupSchedule::new(path, 60, 7);
+            schedule.key_file = Some(path.to_owned());
+            assert_eq!(
+                schedule_command(&schedule),
+                format!("coracle backup schedule {quoted} --key {quoted} --every 60s --keep 7")
+            );
+        }
+    }
 }
