@@ -164,19 +164,31 @@ fn nothing_to_restore(saved: &Saved, jobs: &[Job<'_>]) -> Failure {
     Failure::new(Exit::Conflict, message).hint(&hint)
 }
 
-/// Returns the last failure, which decides the exit code, and prints the others.
+/// Returns the failure that decides the exit code, and prints the others.
 fn report_failures(
     global: &Global,
     saved: &Saved,
     mut failures: Vec<Failure>,
 ) -> Result<(), Failure> {
-    let last = failures.pop();
+    let decisive = take_decisive_failure(&mut failures);
     for failure in failures {
         failure.print(global.json());
     }
-    last.map_or(Ok(()), |failure| {
+    decisive.map_or(Ok(()), |failure| {
         Err(with_backup_id_hint(failure, &saved.id))
     })
+}
+
+/// Removes the last failure that is not a conflict, or else the last conflict. Scripts often ignore a conflict, because
+/// repeating a completed restore returns a conflict too.
+fn take_decisive_failure(failures: &mut Vec<Failure>) -> Option<Failure> {
+    match failures
+        .iter()
+        .rposition(|failure| failure.exit != Exit::Conflict)
+    {
+        Some(position) => Some(failures.remove(position)),
+        None => failures.pop(),
+    }
 }
 
 /// Adds a hint to retry with the same backup, because the schedule may take a newer backup in the meantime.
@@ -264,6 +276,19 @@ fn print_results(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(),
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_conflict_does_not_hide_the_exit_code_of_another_failure() {
+        for (exits, expected) in [
+            ([Exit::Refused, Exit::Conflict], Exit::Refused),
+            ([Exit::Refused, Exit::Unavailable], Exit::Unavailable),
+            ([Exit::Conflict, Exit::Conflict], Exit::Conflict),
+        ] {
+            let mut failures = Vec::from(exits.map(|exit| Failure::new(exit, "failed")));
+            assert_eq!(take_decisive_failure(&mut failures).unwrap().exit, expected);
+            assert_eq!(failures.len(), 1);
+        }
+    }
 
     #[test]
     fn a_failed_restore_keeps_its_hint_and_names_the_backup_to_repeat_it_from() {
