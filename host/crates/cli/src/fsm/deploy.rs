@@ -83,7 +83,7 @@ impl Deploy {
         let current = &client.get_fsm(name).await?;
         check_settings(current, &spec.config)?;
         let running = unchanged::running_plugin(client, current).await?;
-        let plugin = unchanged::resolve_against(client, &self.plugin, Some(running)).await?;
+        let plugin = unchanged::resolve_against(client, name, &self.plugin, Some(running)).await?;
         report_kept_limits(current, &spec.limits);
         let (raised, lowered) = (spec.limits.clone().into_iter())
             .filter(|(limit, value)| current.limits.get(limit) != Some(value))

@@ -24,40 +24,80 @@ pub(super) async fn running_plugin(client: &Client, fsm: &FsmInfo) -> Result<Dig
     Ok(plugin.unwrap_or(fsm.plugin))
 }
 
-/// Returns `running` if `given` is a file that was built from the same source. Otherwise resolves `given` as usual.
+/// Returns `running`, or the target of the fsm's pending upgrade, if `given` is a file that was built from the same
+/// source. Otherwise resolves `given` as usual.
 pub(super) async fn resolve_against(
     client: &Client,
+    fsm: &str,
     given: &Path,
     running: Option<DigestHex>,
 ) -> Result<DigestHex, Failure> {
     // Compare only regular files. A pipe can be read only once, and the upload needs its contents.
     if let Some(running) = running
         && given.is_file()
-        && is_rebuild(client, given, running).await?
-        && !has_new_signer(client, given, running).await?
+        && let Some(earlier) = earlier_build(client, fsm, given, running).await?
+        && !has_new_signer(client, given, earlier).await?
     {
+        let role = if earlier == running {
+            "running"
+        } else {
+            "pending"
+        };
         console::message(&format!(
-            "{} was built from the same source as the running plugin, which is kept",
+            "{} was built from the same source as the {role} plugin, which is kept",
             given.display()
         ));
-        return Ok(running);
+        return Ok(earlier);
     }
     resolve(client, given).await
 }
 
-async fn is_rebuild(client: &Client, file: &Path, running: DigestHex) -> Result<bool, Failure> {
+/// Returns the running or pending plugin of which `file` is a rebuild.
+async fn earlier_build(
+    client: &Client,
+    fsm: &str,
+    file: &Path,
+    running: DigestHex,
+) -> Result<Option<DigestHex>, Failure> {
     let bytes = plugin::read(file)?;
-    let source = SourceDigest::of(&bytes);
-    if source.is_none() || plugin::digest(&bytes).0 == running.0 {
-        return Ok(false);
+    let digest = DigestHex(plugin::digest(&bytes).0);
+    let Some(source) = SourceDigest::of(&bytes).filter(|_| digest != running) else {
+        return Ok(None);
+    };
+    // Look this up before the download, during which the pending upgrade may finish.
+    let pending = pending_plugin(client, fsm)
+        .await
+        .filter(|pending| *pending != digest);
+    for candidate in std::iter::once(running).chain(pending) {
+        if has_source(client, candidate, source, file).await? {
+            return Ok(Some(candidate));
+        }
     }
-    match client.plugin_file(running).await.map_err(Failure::from) {
-        Ok(running) => Ok(SourceDigest::of(&running) == source),
+    Ok(None)
+}
+
+/// Returns the target of the upgrade that is converting tables. Errors are ignored, because a halted fsm must remain
+/// upgradable, and the node itself refuses an upgrade that conflicts with a pending upgrade.
+async fn pending_plugin(client: &Client, fsm: &str) -> Option<DigestHex> {
+    let pending = client.upgrade_status(fsm).await.ok()?.pending;
+    let upgrade = pending.filter(|pending| !pending.rollback)?;
+    upgrade.to.digest.parse().ok()
+}
+
+/// Returns whether the plugin `uploaded` was built from `source`, which is the source digest of `file`.
+async fn has_source(
+    client: &Client,
+    uploaded: DigestHex,
+    source: SourceDigest,
+    file: &Path,
+) -> Result<bool, Failure> {
+    match client.plugin_file(uploaded).await.map_err(Failure::from) {
+        Ok(bytes) => Ok(SourceDigest::of(&bytes) == Some(source)),
         Err(failure) if failure.is_outage() => Err(failure),
         // Only warn, because a tenant is allowed to replace a shared plugin but not to download it.
         Err(failure) => {
             console::message(&format!(
-                "warning: {} counts as a new version, because the running plugin cannot be read: {}",
+                "warning: {} counts as a new version, because the plugin {uploaded} cannot be read: {}",
                 file.display(),
                 failure.message()
             ));
@@ -66,16 +106,16 @@ async fn is_rebuild(client: &Client, file: &Path, running: DigestHex) -> Result<
     }
 }
 
-/// Returns whether `file` has a signer that the running plugin lacks. A signature covers exact bytes, so it cannot be
-/// transferred to the running plugin.
-async fn has_new_signer(client: &Client, file: &Path, running: DigestHex) -> Result<bool, Failure> {
+/// Returns whether `file` has a signer that the earlier build lacks. A signature covers exact bytes, so it cannot be
+/// transferred to the earlier build.
+async fn has_new_signer(client: &Client, file: &Path, earlier: DigestHex) -> Result<bool, Failure> {
     let signatures = plugin::signatures(file)?;
     if signatures.is_empty() {
         return Ok(false);
     }
     let mut plugins = client.list_plugins().await?.plugins.into_iter();
     let known = plugins
-        .find(|plugin| plugin.digest == running)
+        .find(|plugin| plugin.digest == earlier)
         .map(|plugin| plugin.signers)
         .unwrap_or_default();
     Ok(signatures

@@ -87,7 +87,7 @@ impl Upgrade {
         if !self.plan {
             coracle_client::check_fsm_name(&self.fsm).map_err(|e| Failure::usage(e.to_string()))?;
         }
-        let plugin = unchanged::resolve_against(&client, plugin, running).await?;
+        let plugin = unchanged::resolve_against(&client, &self.fsm, plugin, running).await?;
         if self.plan {
             return plan::show(&client, &self.fsm, plugin, global).await;
         }

@@ -1,6 +1,7 @@
 //! Following, cancelling and repeating an upgrade.
 
 use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
 use std::time::Duration;
 
 use coracle_client::{Client, Outcome, exact_code};
@@ -96,6 +97,52 @@ fn an_upgrade_outlives_its_command_and_later_requests_join_it() {
         [upgraded.done.index]
     );
     assert_eq!(call(&cluster, "weighing kilograms=2999"), "[2999]");
+}
+
+/// Returns a build of `depot-v2` whose bytes depend on `seed` but whose source digest does not, as in Python.
+fn seeded_build(cluster: &Cluster, seed: u8) -> Vec<u8> {
+    let mut bytes = std::fs::read(plugin("depot-v2")).unwrap();
+    // A custom section consists of the id 0, its size, the length of its name, the name and the data.
+    bytes.extend(b"\x00\x06\x04seed");
+    bytes.push(seed);
+    let uploaded = cluster
+        .run(cluster.client().put_plugin(bytes.clone().into(), |_| {}))
+        .unwrap();
+    bytes.extend(b"\x00\x4f\x0ecoracle-source");
+    bytes.extend(uploaded.digest.0);
+    bytes.extend([7_u8; 32]);
+    bytes
+}
+
+#[test]
+fn deploying_a_rebuild_joins_the_pending_upgrade() {
+    let cluster = depot(1, MANY);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("depot.wasm");
+    let path = file.to_str().unwrap();
+    let deploy = || {
+        let mut command = cluster.command(&["fsm", "deploy", FSM, path]);
+        command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap()
+    };
+    std::fs::write(&file, seeded_build(&cluster, 1)).unwrap();
+    cluster.coracle_ok(&["plugin", "add", path]);
+    let original = deploy();
+    pause_midway(&cluster);
+
+    std::fs::write(&file, seeded_build(&cluster, 2)).unwrap();
+    let mut repeated = deploy();
+    let mut lines = BufReader::new(repeated.stderr.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("same source as the pending plugin")));
+    assert!(lines.any(|line| line.unwrap().contains("of 3000 rows")));
+    resume(&cluster);
+
+    finish(original, 0);
+    finish(repeated, 0);
+    assert!(runs_v2(&cluster));
 }
 
 #[test]
