@@ -52,8 +52,11 @@ def size(path: str) -> str:
 
 def entries(path: str) -> str:
     """Omits what builds and tests leave behind, because a fresh checkout lacks it."""
-    generated = (".wasm", ".wasm.sig", "__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache")
-    names = sorted(name for name in listdir(path) if not name.endswith(generated))
+    listed = listdir(path)
+    # A build writes the plugin next to `main.py`. WebAssembly files in other directories may be data.
+    outputs = (".wasm", ".wasm.sig") if "main.py" in listed else ()
+    generated = (*outputs, "__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache")
+    names = sorted(name for name in listed if not name.endswith(generated))
     # Record the sizes too, because `os.scandir` reveals kinds and sizes without a call that could be intercepted.
     return ascii([(name, size(f"{path}/{name}")) for name in names])
 
@@ -84,8 +87,7 @@ class Recorder:
         if (name := self.name_of(path)) is None:
             return
         try:
-            # componentize-py links a native extension itself, so an import only checks that the file exists.
-            description = content(path) if path.endswith(".so") else describe(path)
+            description = describe(path)
         except IsADirectoryError:
             # Paths that are relative to an open directory cannot be resolved here.
             self.write(f"{UNTRACKED}it opens the directory {name!a}")
@@ -93,7 +95,12 @@ class Recorder:
         except (OSError, ValueError):
             description = MISSING
         # A missing file needs no line: the record changes as soon as the file exists.
-        if description != MISSING:
+        if description == MISSING:
+            return
+        if path.endswith(".so"):
+            # A native extension can open files in C, which bypasses the replaced functions.
+            self.write(f"{UNTRACKED}it uses the native extension {name!a}")
+        else:
             self.write(f"{describe.__name__} {name!a} {description}")
 
     def find_spec(self, name: str, *_: object) -> None:
@@ -123,7 +130,9 @@ class Recorded:
         self.__name__ = function.__name__
 
     def __call__(self, *args: object, **kwargs: object) -> object:
-        target = args[0] if args else kwargs.get("file", kwargs.get("path", "."))
+        target = args[0] if args else kwargs.get("file", kwargs.get("path"))
+        if target is None and self.describe is entries:
+            target = "."
         if self.describe is not entries or sys._getframe(1).f_globals.get("__name__") not in SEARCHERS:
             self.recorder.record(self.describe, target)
         return self.__wrapped__(*args, **kwargs)

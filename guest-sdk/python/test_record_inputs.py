@@ -49,15 +49,23 @@ class RecordTest(unittest.TestCase):
             ("os.path.exists('data/b.txt')", added),
             ("import glob; glob.glob('data/*.txt')", added),
             ("os.chdir('data'); os.listdir()", added),
+            ("os.chdir('data'); os.listdir(None)", added),
+            ("os.chdir('data'); list(os.scandir(path=None))", added),
+            ("os.listdir('data')", {"data/rule.wasm": ""}),
         ]:
             with self.subTest(code):
                 original = record(code, {})
                 self.assertEqual(record(code, UNREAD), original)
                 self.assertNotEqual(record(code, change), original)
 
-    def test_a_native_extension_counts_although_python_does_not_open_it(self):
+    def test_a_listing_of_the_project_ignores_the_built_plugin(self):
+        source, built = {"main.py": ""}, {"shop.wasm": "plugin", "shop.wasm.sig": "signature"}
+        self.assertEqual(record("os.listdir()", source), record("os.listdir()", source | built))
+
+    def test_a_native_extension_marks_the_record_as_incomplete(self):
         code = "import importlib.util as u; u.find_spec('fast')"
-        self.assertNotEqual(record(code, {"fast.so": "one"}), record(code, {"fast.so": "two"}))
+        self.assertIn("untracked: it uses the native extension '/fast.so'", record(code, {"fast.so": ""}))
+        self.assertEqual(record("os.path.exists('fast.so')", {}), set())
 
     def test_cached_bytecode_does_not_hide_the_source(self):
         cache = "import py_compile, sys; py_compile.compile(sys.argv[1] + '/project/rates.py')"
