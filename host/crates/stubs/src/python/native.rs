@@ -93,15 +93,14 @@ impl Writer<'_> {
     /// Whether the shape's reader can raise an error, which then has to name the field.
     pub(super) fn may_be_unreadable(&self, shape: &Shape) -> bool {
         let has_keys = |part: &Shape| matches!(part, Shape::Set(_) | Shape::Keyed(..));
-        !self.model.formats(shape).is_empty()
-            || self.model.is_exact && self.model.contains(shape, &has_keys)
+        !self.model.formats(shape).is_empty() || self.model.contains(shape, &has_keys)
     }
 
     pub(super) fn exact_map_reader(&self, key: &Shape, value: &Shape) -> String {
         let (read_key, read_value) = (self.reader_or_identity(key), self.reader_or_identity(value));
         match self.model.is_string(key) {
-            true => format!("_distinct_keys({read_key}, {read_value})"),
-            false => format!("_distinct_keys(_json_key({read_key}), {read_value})"),
+            true => format!("_keyed({read_key}, {read_value})"),
+            false => format!("_keyed(_json_key({read_key}), {read_value})"),
         }
     }
 
