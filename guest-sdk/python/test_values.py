@@ -3,7 +3,7 @@
 import time
 import unittest
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from datetime import time as time_of_day
 from decimal import Decimal
@@ -13,6 +13,7 @@ from uuid import UUID
 
 import test_methods
 from coracle import (
+    Refused,
     Table,
     after,
     at,
@@ -27,7 +28,8 @@ from coracle import (
 from coracle.definition import definitions
 from coracle.signatures import Method
 from coracle.storage import values
-from coracle.testing import BadCall, Harness, Trap
+from coracle.testing import BadCall, Harness, Trap, upgraded
+from test_tables import keys_of, machine_of, put, run
 
 Either = float | int
 
@@ -53,7 +55,7 @@ class Values(unittest.TestCase):
     def setUp(self):
         test = self
 
-        @machine(events={"invoice": Invoice})
+        @machine(events={"invoice": Invoice, "count/": int})
         class Books:
             invoices: Table[int, Invoice] = table()
 
@@ -92,6 +94,11 @@ class Values(unittest.TestCase):
             for path in paths:
                 with self.subTest(name), self.assertRaisesRegex(Trap, rf"\.{name}\S* is the"):
                     path(Invoice(**{name: value}))
+
+    def test_only_a_topic_that_ends_with_a_slash_is_checked_as_a_prefix(self):
+        self.act(lambda _: emit("invoice_deleted", 7))
+        self.assertEqual(self.books.take_events(), [("invoice_deleted", 7)])
+        self.assertRaisesRegex(Trap, "event count/open is the str", self.act, lambda _: emit("count/open", "x"))
 
     def test_a_plugin_passes_mistyped_results_on_and_warns_once_for_each_method(self):
         @machine
@@ -198,3 +205,37 @@ class Values(unittest.TestCase):
     def test_at_rejects_other_units(self):
         with self.assertRaisesRegex(Trap, "looks like nanoseconds"):
             self.act(lambda books: at(time.time_ns(), books.remind, 5))
+
+
+class ConvertedFieldsInIndexes(unittest.TestCase):
+    CASES = ("paid", 1, True), ("count", Decimal(5), 5), ("count", 10 / 2, 5)
+
+    def test_the_entry_has_the_stored_value(self):
+        for name, given, stored in self.CASES:
+
+            def add(state, name=name, given=given, stored=stored):
+                state.users[1] = Invoice(**{name: given})
+                return keys_of(state.users.by(name, stored))
+
+            with self.subTest(given):
+                books = Harness(machine_of(users=(Table[int, Invoice], table(indexes=[name]))))
+                self.assertEqual(run(books, add), [1])
+                self.assertEqual(keys_of(books.state.users.by(name, stored)), [1])
+                run(books, lambda state: state.users.pop(1))
+                self.assertEqual(books._store.count(f"users.{name}".encode()), 0)
+
+    def test_a_duplicate_is_refused(self):
+        for name, given, stored in self.CASES:
+            with self.subTest(given):
+                books = Harness(machine_of(users=(Table[int, Invoice], table(unique=[name]))))
+                put(books, {1: Invoice(**{name: stored})})
+                self.assertRaisesRegex(Refused, "is unique", put, books, {2: Invoice(**{name: given})})
+
+    def test_an_upgrade_converts_the_default_of_a_new_field(self):
+        old = make_dataclass("Row", [("note", str, None)])
+        books = put(Harness(machine_of(users=(Table[int, old], table()))), {1: old()})
+        for name, given, stored in self.CASES:
+            with self.subTest(given):
+                new = make_dataclass("Row", [("note", str, None), (name, type(stored), given)])
+                users = upgraded(books, machine_of(users=(Table[int, new], table(indexes=[name])))).state.users
+                self.assertEqual(repr([*users.by(name, stored)]), repr([(1, new(None, stored))]))

@@ -1,11 +1,13 @@
 """Converts a stored row to this build's row type, when the host asks for that in an upgrade."""
 
+from contextlib import suppress
 from struct import Struct
 
 from ..plugin import Refused
 from .rows import Rows
 from .shapes import Shape
 from .store import NUMBER
+from .values import MISTYPED, type_checked
 
 # The flags, and the version of the row.
 HEADER = Struct("<BI")
@@ -17,8 +19,14 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
     try:
         shape.keys.validate(key)
         row = shape.decode(value, version, drops_unknown)
+        encoded = shape.encode(row)
+        if encoded.count(MISTYPED) > value.count(MISTYPED):
+            # Convert a new field's default, as in `paid: bool = 0`. Keep a default that has no equal in its type.
+            with suppress(TypeError):
+                encoded = type_checked(shape.form, row, encoded, None, shape.name)
+                row = shape.decode(encoded, shape.version, False)
         indexed = shape.indexed(row)
-        return [shape.encode(row), *[index.entry(indexed, key) for index in shape.indexes.values()]]
+        return [encoded, *[index.entry(indexed, key) for index in shape.indexes.values()]]
     except (AttributeError, TypeError, ValueError) as error:
         raise Refused(str(error)) from error
 

@@ -153,12 +153,16 @@ class Rows:
         if value == held.value:
             return
         self.database.must_write(shape.name)
+        stored_row = held.row
         # `in` is slow on bytes, because it first tries to read its operand as an integer.
         if value.find(values.MISTYPED) >= 0:
-            value = values.type_checked(shape.form, held.row, value, held.value, self.title(key))
+            checked = values.type_checked(shape.form, held.row, value, held.value, self.title(key))
+            if checked != value:
+                # Index entries must match the stored row, in which `1` may have become `True`, for example.
+                value, stored_row = checked, self.decoded(key, self.layout, checked)
         if len(value) > MAX_VALUE_BYTES:
             raise TableRefused(f"{self.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
-        indexed = shape.indexed(held.row)
+        indexed = shape.indexed(stored_row)
         if shape.indexes:
             self.reindex(key, held.indexed, indexed)
         self.database.has_written = True
@@ -202,7 +206,13 @@ class Rows:
         """Returns the key and the row of an index entry, or None if the entry is out of date."""
         _, key = keys.decode(entry, len(index.fields))
         held = self.get(key)
-        return (key, held) if held and index.entry_if_any(self.shape.indexed(held.row), key) == entry else None
+        if held is None:
+            return None
+        indexed = self.shape.indexed(held.row)
+        if index.entry_if_any(indexed, key) == entry:
+            return key, held
+        # A field may have been stored as an equal value of its declared type, which has another encoding.
+        return (key, held) if indexed == held.indexed and index.entry_if_any(held.indexed, key) == entry else None
 
     def check_limit(self, limit: int | None) -> None:
         if limit is not None and limit < 0:

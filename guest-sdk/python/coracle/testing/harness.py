@@ -321,13 +321,19 @@ class Harness(Generic[M]):
             )
             host.methods = SimpleNamespace(client=lambda _: name)
             running.effects, running.due, running.position = None, 0, 0
-            running.check_event = lambda topic, data: check_output(self._event_type(topic), data, f"event {topic}")
+            running.check_event = self._check_event
             running.targets = {each.function: each for each in self._methods.values() if each.kind != QUERY}
             try:
                 yield
             finally:
                 host.environment, host.methods, names.successors, usual = before
                 vars(running).update(usual)
+
+    def _check_event(self, topic: str, data: object) -> None:
+        """As in `coracle test`, a declared topic applies to longer topics only if it ends with a slash."""
+        matching = [name for name in self._topics if name == topic or name.endswith("/") and topic.startswith(name)]
+        if matching:
+            check_output(self._topics[max(matching, key=len)], data, f"event {topic}")
 
     def _event_type(self, topic: str) -> Form:
         prefix = max((each for each in self._topics if topic.startswith(each)), key=len, default="")
