@@ -97,14 +97,16 @@ export function answerWriter({ hooks }) {
       throw new TypeError("a Refusal or a Wait is not a result: throw it");
     }
     let text;
+    // Calls can nest, because an iterator in a result runs the author's code, which may emit an event.
+    const isNested = isSerializingResult;
     isSerializingResult = true;
     try {
       // A replacer adds about half to the cost, which is less than a search of the text for long numbers would add.
       text = hasHooks || hasFloats ? undefined : JSON.stringify(value);
       if (text === undefined || hasNull(text)) text = JSON.stringify(value, hasFloats ? withExponents : bare);
     } finally {
-      isSerializingResult = false;
-      drained = undefined;
+      isSerializingResult = isNested;
+      if (!isNested) drained = undefined;
     }
     if (text === undefined) throw new TypeError(`a ${typeof value} cannot be serialized as JSON`);
     return text;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Integer, Table } from "../coracle.js";
+import { Integer, Table, emit } from "../coracle.js";
 import { tabled } from "./tabled.js";
 
 const entries = () => [[1, { age: 30 }], [2, { age: 40 }], [3, { age: 30 }]];
@@ -50,4 +50,15 @@ test("the iterator helpers give the results of an array's methods", () => {
     assert.deepEqual(t.keys().flatMap((key) => [key, -key]).drop(1).take(2).toArray(), [-1, 2]);
     assert.deepEqual([t.keys().reduce(Math.max), t.keys().reduce((sum, key) => sum + key, 10)], [3, 16]);
   });
+});
+
+test("an iterator in a result can emit events", () => {
+  const { harness, change } = filled();
+  const announce = (key) => {
+    emit("seen", { key });
+    return key;
+  };
+  const result = change(({ t }) => ({ seen: t.keys().map(announce), all: t.keys(), next: null }));
+  assert.deepEqual(result, { seen: [1, 2, 3], all: [1, 2, 3], next: null });
+  assert.deepEqual(harness.takeEvents().map(({ data }) => data.key), [1, 2, 3]);
 });
