@@ -6,6 +6,7 @@ pub(crate) mod declared; // the declaration of a table
 pub(crate) mod defaults; // the defaults of a row type
 pub(crate) mod fields; // the tables of a machine
 mod index; // entries of indexes
+mod index_source; // aliases and defaults of indexed fields
 mod instant; // times as sortable strings
 pub(crate) mod key; // keys as ordered bytes
 pub(crate) mod open; // a table without its types

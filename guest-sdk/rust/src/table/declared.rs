@@ -32,10 +32,11 @@ pub struct Declared {
 
 impl Declared {
     pub(crate) fn new(name: &'static str, table: &dyn Typed) -> Result<Self, String> {
-        Self::check(name, &table.attributes()).map_err(|why| format!("table `{name}`: {why}"))
+        Self::check(name, table).map_err(|why| format!("table `{name}`: {why}"))
     }
 
-    fn check(name: &'static str, attributes: &Attributes<'_>) -> Result<Self, String> {
+    fn check(name: &'static str, table: &dyn Typed) -> Result<Self, String> {
+        let attributes = table.attributes();
         if name.contains('.') {
             return Err("a table name must not contain a dot: rename the table".into());
         }
@@ -45,7 +46,9 @@ impl Declared {
         )?;
         let mut indexes: Vec<Index> = Vec::new();
         for (fields, is_unique) in attributes.indexes {
-            let index = Index::new(fields, *is_unique, &attributes.row)?;
+            let index = Index::new(fields, *is_unique, &attributes.row, &|example| {
+                table.echo(&example)
+            })?;
             if indexes.iter().any(|other| other.name == index.name) {
                 return Err(format!(
                     "the index `{}` is declared twice: remove one",
@@ -64,14 +67,10 @@ impl Declared {
         })
     }
 
-    /// Returns this table's entry in the schema's `tables.declared` list. Fails if an index names an alias, which only
-    /// the annotated row type reveals.
-    pub(crate) fn schema(&self, table: &dyn Typed) -> Result<Shape, String> {
+    /// Returns this table's entry in the schema's `tables.declared` list.
+    pub(crate) fn schema(&self, table: &dyn Typed) -> Shape {
         let Attributes { key, mut row, .. } = table.attributes();
         defaults::annotate(&mut row, table);
-        for index in &self.indexes {
-            index.reject_aliases(&row)?;
-        }
         // A different key type makes a different layout, so that the upgrade validates all keys.
         row["x-key"] = key;
         let index = |index: &Index| json!({"name": index.name, "unique": index.is_unique, "encoding": index.encoding});
@@ -86,7 +85,7 @@ impl Declared {
         if self.keys.former_kinds != self.keys.kinds {
             schema["former_key"] = json!(self.keys.former_kinds);
         }
-        Ok(schema)
+        schema
     }
 }
 

@@ -75,10 +75,15 @@ fn walk(shape: &mut Shape, probe: Probe<'_>) {
     }
 }
 
+/// Finds an example that the type accepts. Returns the result of the probe, and the example.
+pub(super) fn accepted_example(shape: &Shape, probe: Probe<'_>) -> Option<(RoundTrip, Shape)> {
+    let mut examples = SAMPLE_STRINGS.iter().map(|text| example(shape, text));
+    examples.find_map(|base| Some((probe(base.clone())?, base)))
+}
+
 /// Walks a record or a tuple.
 fn walk_members(shape: &mut Shape, probe: Probe<'_>) {
-    let mut examples = SAMPLE_STRINGS.iter().map(|text| example(shape, text));
-    let Some((echo, base)) = examples.find_map(|base| Some((probe(base.clone())?, base))) else {
+    let Some((echo, base)) = accepted_example(shape, probe) else {
         return;
     };
     if let Some(Shape::Array(items)) = shape.get_mut("prefixItems") {
@@ -97,6 +102,7 @@ fn walk_members(shape: &mut Shape, probe: Probe<'_>) {
                     let echo = probe(with(&base, name, value))?;
                     Some(echo.written.get(name).is_none())
                 })
+                .unwrap_or_else(unknown)
             });
             if default != empty(field) {
                 let is_short = default.to_string().len() <= MAX_DEFAULT_BYTES;
@@ -125,11 +131,11 @@ fn part(
 }
 
 /// The serializer never sees an omitted default, so this searches for a value that is omitted too.
-fn omitted_default(
+pub(super) fn omitted_default(
     field: &Shape,
     debug: &str,
     is_omitted: &dyn Fn(Shape) -> Option<bool>,
-) -> Shape {
+) -> Option<Shape> {
     let variants = choices(field)
         .into_iter()
         .flat_map(|choice| list(&choice["enum"]));
@@ -147,8 +153,8 @@ fn omitted_default(
         .into_iter()
         .find(|value| is_omitted(value.clone()) == Some(true))
     {
-        Some(number) if field["type"] == "number" => json!(number.as_f64()),
-        found => found.unwrap_or_else(unknown),
+        Some(number) if field["type"] == "number" => Some(json!(number.as_f64())),
+        found => found,
     }
 }
 

@@ -159,10 +159,7 @@ impl<M: Default + Serialize> Tables<M> {
         let (mut declared, mut dropped) = (Vec::new(), Vec::new());
         for (name, table) in self.named(&mut M::default())? {
             match table {
-                Some(table) => {
-                    let schema = Declared::new(name, table)?.schema(table);
-                    declared.push(schema.map_err(|why| format!("table `{name}`: {why}"))?);
-                }
+                Some(table) => declared.push(Declared::new(name, table)?.schema(table)),
                 None => dropped.push(name),
             }
         }

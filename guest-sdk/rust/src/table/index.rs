@@ -1,8 +1,12 @@
 //! Computes the entries of secondary indexes and checks unique constraints.
 
+use std::cell::Cell;
+
+use super::defaults::Probe;
+use super::index_source::Source;
 use super::instant;
 use super::key::{self, PartType};
-use super::unwritten::UNWRITTEN;
+use crate::environment::warn;
 use crate::json::Scanner;
 use crate::methods::Shape;
 use crate::methods::shape::{OPAQUE, choices, member};
@@ -17,9 +21,12 @@ pub(crate) struct Index {
 }
 
 pub(super) struct IndexedField {
-    name: &'static str,
+    source: Source,
+    /// Whether to log a warning for the next written row that lacks the field.
+    warns_if_absent: Cell<bool>,
     pub(super) wanted: PartType,
     encoding: Encoding,
+    may_be_instant: bool,
 }
 
 /// The encoding of an indexed field. The variants are ordered from oldest to newest.
@@ -29,6 +36,8 @@ enum Encoding {
     Instant,
     /// A time that release 0.3.0 indexed as text, or a hidden type that may be a time.
     OtherInstant,
+    /// An alias or an omitted default, which release 0.3.0 indexed as null.
+    Resolved,
 }
 
 /// The index entry of one row.
@@ -59,9 +68,9 @@ fn plain_members(json: &[u8], indexes: &[Index]) -> Option<Value> {
             return None;
         }
         let value = scanner.value().ok()?;
-        if fields().any(|field| field.name == name) {
+        if fields().any(|field| field.source.member == name) {
             members.push((name.to_owned(), parsed(value.as_bytes()).ok()?));
-            if fields().all(|field| members.iter().any(|(name, _)| name == field.name)) {
+            if fields().all(|field| members.iter().any(|(name, _)| *name == field.source.member)) {
                 return Some(Value::Object(members));
             }
         }
@@ -72,7 +81,7 @@ fn plain_members(json: &[u8], indexes: &[Index]) -> Option<Value> {
 
 impl IndexedField {
     /// Looks up a field in the row type. Fails only if the type shows that the field is missing or cannot be indexed.
-    fn new(name: &'static str, row: &Shape) -> Result<Self, String> {
+    fn new(name: &str, is_unique: bool, row: &Shape, probe: Probe<'_>) -> Result<Self, String> {
         let is_part = |shape: &&Shape| {
             instant::is_system_time(shape)
                 || !matches!(shape["type"].as_str(), Some("number" | "array" | "object"))
@@ -94,10 +103,23 @@ impl IndexedField {
             _ => Encoding::Plain,
         };
         let wanted = PartType::of(&row["properties"][name]);
+        let mut source = Source::of(name, row, probe);
+        // Programs omit a value such as an empty string so that any number of rows can have it in a unique index.
+        source
+            .default
+            .take_if(|value| is_unique && *value != Value::Null);
+        let is_resolved =
+            source.member != name || !matches!(source.default, None | Some(Value::Null));
         Ok(Self {
-            name,
+            warns_if_absent: source.default.is_none().into(),
+            source,
             wanted,
-            encoding,
+            encoding: if is_resolved {
+                Encoding::Resolved
+            } else {
+                encoding
+            },
+            may_be_instant: encoding != Encoding::Plain,
         })
     }
 }
@@ -107,14 +129,18 @@ impl Index {
         names: &[&'static str],
         is_unique: bool,
         row: &Shape,
+        probe: Probe<'_>,
     ) -> Result<Self, String> {
         let names = Vec::from_iter(names.iter().map(|name| name.trim_start_matches("r#")));
-        let fields = names.iter().map(|name| IndexedField::new(name, row));
+        let fields = names
+            .iter()
+            .map(|name| IndexedField::new(name, is_unique, row, probe));
         let fields: Vec<_> = fields.collect::<Result<_, _>>()?;
         let encoding = match fields.iter().map(|field| field.encoding).max() {
             None | Some(Encoding::Plain) => "rust",
             Some(Encoding::Instant) => "rust-2",
             Some(Encoding::OtherInstant) => "rust-3",
+            Some(Encoding::Resolved) => "rust-4",
         };
         Ok(Self {
             name: names.join(","),
@@ -124,19 +150,6 @@ impl Index {
         })
     }
 
-    /// Fails if an indexed name is a serde alias. No stored row has that name, so every entry would be null.
-    pub(super) fn reject_aliases(&self, annotated_row: &Shape) -> Result<(), String> {
-        for field in &self.fields {
-            if let Some(written) = annotated_row[UNWRITTEN][field.name].as_str() {
-                return Err(format!(
-                    "`{}` cannot be indexed, because it is an alias: index `{written}` instead",
-                    field.name
-                ));
-            }
-        }
-        Ok(())
-    }
-
     pub(crate) fn table(&self, of: &str) -> String {
         [of, ".", &self.name].concat()
     }
@@ -144,7 +157,7 @@ impl Index {
     /// Encodes the values of the first fields, for an entry or a bound.
     pub(super) fn encode(&self, parts: &mut [Value]) -> Result<Vec<u8>, String> {
         for (part, field) in parts.iter_mut().zip(&self.fields) {
-            if field.encoding != Encoding::Plain {
+            if field.may_be_instant {
                 instant::normalize(part);
             }
         }
@@ -159,9 +172,12 @@ impl Index {
                 self.name
             )
         };
-        let part = |field: &IndexedField| match row.get(field.name) {
+        let part = |field: &IndexedField| match row.get(&field.source.member) {
             Some(list @ Value::List(_)) => Err(named(key::invalid_part(list))),
-            part => Ok(part.cloned().unwrap_or_default()),
+            part => Ok(part
+                .or(field.source.default.as_ref())
+                .cloned()
+                .unwrap_or_default()),
         };
         let mut parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
         let values = self.encode(&mut parts).map_err(named)?;
@@ -169,6 +185,20 @@ impl Index {
             key: key::check_length([&values, key].concat()).map_err(named)?,
             claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),
         })
+    }
+
+    /// Warns once per field. This is not an error, because the field may belong to only some variants of an enum.
+    pub(super) fn warn_of_absent_fields(&self, table: &str, row: &Value) {
+        for field in &self.fields {
+            let member = &field.source.member;
+            if row.get(member).is_none() && field.warns_if_absent.take() {
+                warn(&format!(
+                    "a row is stored without `{member}`, so the index `{}` treats the field as null: if the row has a \
+                     value, index the name that serde writes, and do not skip the field",
+                    self.table(table)
+                ));
+            }
+        }
     }
 
     pub(crate) fn check_unique(&self, table: &str, values: &[u8]) -> Result<(), String> {

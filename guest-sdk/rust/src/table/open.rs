@@ -128,6 +128,9 @@ impl Open {
         let before: Vec<_> = before.collect::<Result<_, _>>()?;
         let after = after.map(parsed).transpose()?;
         for (number, index) in self.declared.indexes.iter().enumerate() {
+            if let Some(row) = &after {
+                index.warn_of_absent_fields(self.declared.name, row);
+            }
             let mut old = Vec::from_iter(before.iter().flat_map(|row| index.entry(key, row)));
             old.dedup();
             let new = after

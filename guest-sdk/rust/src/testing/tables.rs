@@ -117,7 +117,7 @@ fn clear(table: &str, entry: &Entry) {
 fn upgrade_table(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<(), String> {
     let layout = Layout {
         version: declared.version,
-        shape: declared.schema(table)?["type"].take(),
+        shape: declared.schema(table)["type"].take(),
     };
     for number in store::tables()
         .remove(declared.name)

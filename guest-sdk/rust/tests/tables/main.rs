@@ -6,6 +6,7 @@ mod key_types; // prefixes, cursors, and times and enums as keys
 mod keys; // the bytes that all SDKs share
 mod mocks; // types of other crates
 mod model; // random commands beside a plain map
+mod omitted; // indexes on skipped fields
 mod times; // their order in an index
 mod upgrades; // restore, migration and new indexes
 

@@ -188,22 +188,6 @@ fn restore_refuses_what_would_lose_rows() {
 }
 
 #[test]
-fn an_index_must_follow_a_renamed_field() {
-    #[derive(Serialize, Deserialize)]
-    struct Renamed {
-        #[serde(alias = "price")]
-        cost: Option<u32>,
-    }
-    let shop = filled::<Unique>([1, 2]);
-    stops(
-        upgrade!(shop, #[unique(price)] items: Table<u32, Renamed>),
-        "index `cost` instead",
-    );
-    let shop = upgrade!(shop, #[unique(cost)] items: Table<u32, Renamed>).unwrap();
-    assert_eq!(shop.state().items.by("cost", 2).count(), 1);
-}
-
-#[test]
 fn all_large_rows_are_converted() {
     fn narrowed(_: u32, row: OldRow<'_>) -> Result<Item<u8>, Error> {
         let price = row.read::<Noted<String>>()?.price.try_into();

@@ -63,7 +63,7 @@ pub(crate) const RUST: Language = Language {
         "table/time_text.rs"
         "table/scan.rs" "table/declared.rs" "table/defaults.rs" "testing/row_types.rs" "testing/tables.rs"
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
-        "testing/exact.rs" "testing/timer_keys.rs" "table/unwritten.rs"
+        "testing/exact.rs" "testing/timer_keys.rs" "table/unwritten.rs" "table/index_source.rs"
         "methods/timer_names.rs" "messages.rs" "testing/network.rs" "testing/queues.rs" "testing/upgrade.rs"
     ),
     tools: &[&CARGO, &WASM],
