@@ -136,6 +136,8 @@ export class Harness {
 
   /** @param {string} method @param {unknown} [args] */
   fire(method, args) {
+    // Tests for release 0.3.0 may fire this timer to fill indexes, which are now always complete.
+    if (method === "coracle_fill_indexes") return undefined;
     const callable = this.#find(method, "method for timers", ["command", "timer"]);
     return inTurn(this.#run(callable, callable.spell(args), undefined, { due: this.#time, chained: 0 }));
   }

@@ -82,6 +82,7 @@ test("a map moves into the table of its name", () => {
 
 test("a new index is ready at once, and a restore writes nothing", (context) => {
   const indexed = filled(400).upgrade(of(N, { unique: ["n"] }));
+  indexed.harness.fire("coracle_fill_indexes");
   assert.throws(() => indexed.change(({ t }) => void t.set(-1, { n: 399 })), /must be unique/);
   const writes = ["put", "remove", "clear"].map((name) => context.mock.method(MemoryStore.prototype, name).mock);
   const restored = indexed.upgrade();

@@ -121,6 +121,10 @@ func (h *Harness) MustCall(method string, arguments any) string {
 
 // Fire calls a method as if its timer were due now. Pending timers are not consumed.
 func (h *Harness) Fire(method string, arguments any) error {
+	// Tests for release 0.3.0 may fire this timer to fill indexes, which are now always complete.
+	if method == "coracle_fill_indexes" {
+		return nil
+	}
 	call, err := h.encodeCall(method, arguments, "command", "timer")
 	if err == nil {
 		_, err = h.run(call, false, &pendingTimer{due: h.world.Time})

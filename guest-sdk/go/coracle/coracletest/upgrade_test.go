@@ -169,6 +169,7 @@ func TestAMapMovesIntoATable(t *testing.T) {
 func TestANewIndexIsReadyAtOnce(t *testing.T) {
 	h := withRows(t, 500, inDollars)
 	h.must(h.Upgrade(serving[unique]()))
+	h.must(h.Fire("coracle_fill_indexes", nil))
 	failsWith(t, try(h, "do", func(s *unique) { s.Rows.Set(-1, dollars{499}) }), "is unique")
 	change(h, func(s *unique) {
 		s.Rows.Get(5).N, s.Rows.Get(400).N = -1, -2
