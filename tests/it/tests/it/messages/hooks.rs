@@ -336,7 +336,12 @@ fn a_leader_that_runs_low_on_disk_space_keeps_serving_until_its_webhook_is_answe
     assert_eq!(answered(&cluster, "outcome"), ["refused", "refused"]);
     when(
         "another leader",
-        || Ok(cluster.fsm_status(2, "bank").map(|status| status.leader)),
-        |leader| matches!(leader, Ok(Some(2 | 3))),
+        || {
+            Ok(cluster
+                .fsm_status(2, "bank")
+                .ok()
+                .and_then(|status| status.leader))
+        },
+        |leader| matches!(leader, Some(2 | 3)),
     );
 }
