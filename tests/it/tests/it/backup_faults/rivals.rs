@@ -98,9 +98,11 @@ fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up()
 
 #[test]
 fn a_restore_without_operations_does_not_overwrite_a_recreated_fsm() {
-    let cluster = Cluster::start_without_features();
+    let mut cluster = Cluster::start_as_upgraded();
     add_notebooks(&cluster);
     ok(&cluster, "backup saved");
+    cluster.stop(3);
+    cluster.wait_for_leader();
     let relay = Relay::to(cluster.http(1));
     let ((arrive, arrived), (resume, resumed)) = (channel(), channel::<()>());
     let resumed = Mutex::new(resumed);
