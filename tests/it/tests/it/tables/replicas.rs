@@ -354,8 +354,8 @@ fn a_restore_replaces_a_sole_replica_with_damaged_rows() {
 #[test]
 fn health_does_not_advise_a_recovery_from_a_replica_with_damaged_rows() {
     let mut cluster = filled(3, "scrub_interval_ms = 200\n");
-    ok(&cluster, "fsm place rows --node n2,n3");
     checkpoint(&cluster);
+    ok(&cluster, "fsm place rows --node n2,n3");
     crate::advice::wait_until_current(&cluster, 2, FSM);
     crate::advice::lose_node_3(&mut cluster);
     cut_files(&cluster, 2);
