@@ -387,7 +387,7 @@ impl Default for NodeLimits {
     fn default() -> Self {
         Self {
             command_bytes: 1 << 20,
-            plugin_bytes: 32 << 20,
+            plugin_bytes: 64 << 20,
             http_requests: 1024,
             http_connections: 2048,
             watchers: 4096,

@@ -396,7 +396,7 @@ const DEFAULTS: &str = "
 # bytes = 268435456
 # [limits]
 # command_bytes = 1048576
-# plugin_bytes = 33554432
+# plugin_bytes = 67108864
 # [log]
 # level = \"info\"
 ";

@@ -34,7 +34,7 @@ impl Default for HttpLimits {
     fn default() -> Self {
         Self {
             command_bytes: 1 << 20,
-            plugin_bytes: 32 << 20,
+            plugin_bytes: 64 << 20,
             requests: 1024,
             connections: 2048,
             timeout: Duration::from_secs(5),
