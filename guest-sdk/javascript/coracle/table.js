@@ -21,7 +21,7 @@
 export const declarations = new WeakMap();
 
 /** The error for a misplaced Table. build.js searches the bundle for this text to detect the use of tables. */
-const MISPLACED = "a Table must be the initial value of a public field of a machine with methods";
+const MISPLACED = "a Table must be the first value of a public field of a machine with methods";
 
 /** @param {Table} table */
 function rowsOf(table) {

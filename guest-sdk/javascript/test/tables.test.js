@@ -208,7 +208,7 @@ test("a change that cannot count is an error", () => {
   assert.throws(() => it.change(({ kept }) => kept.age++), /read only/);
   assert.throws(() => it.change(() => [...scan]), /cannot continue in a later call/);
   assert.throws(() => it.change((machine) => (machine.t = new Map())), /cannot be replaced/);
-  assert.throws(() => it.change(() => new Table(String, String).size), /initial value of a public field/);
+  assert.throws(() => it.change(() => new Table(String, String).size), /first value of a public field/);
   assert.throws(() => tabled(() => ({ nested: [users().t] })).upgrade(), /nested\[0\]: a Table must be/);
   assert.throws(() => it.change(({ t }) => (t.get(1).age = "2")), /row.age is "2": expected Integer/);
   assert.throws(() => it.look(({ t }) => t.get("1")), /has "1": expected Integer/);
