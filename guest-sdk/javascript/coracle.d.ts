@@ -192,7 +192,7 @@ export interface TableOptions<Row> {
   unique?: readonly Indexed<Row>[];
   /** Of the rows that this build writes. The default is 1. */
   version?: number;
-  /** Converts a row of an earlier version whenever it is read, so it must depend on nothing else. */
+  /** Converts a row of an earlier version during the upgrade, which stores the result. */
   migrate?: (row: any, version: number) => Row;
 }
 

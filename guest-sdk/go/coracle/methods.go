@@ -24,16 +24,6 @@ import (
 // tag such as `default:"30"`.
 //
 // The state is saved in the same way as with [Run].
-//
-//	q := &Queue{}
-//	coracle.Serve(q, coracle.Command(q.Push), coracle.Timer(q.Expire), coracle.Query(q.Stats))
-//
-// A method takes a struct of arguments, or nothing. It returns a result, an error, both, or nothing. An error refuses
-// the call, and undoes what it has changed. Clients know DeadLetters as dead_letters, and so they do an argument
-// without a tag `json`. An argument may be left out if it is a pointer, or has omitempty, omitzero or a tag such as
-// `default:"30"`.
-//
-// The state is saved as it is with [Run].
 func Serve[S any](machine *S, declarations ...Declaration) {
 	s := &service{owner: reflect.TypeFor[S](), byName: map[string]*Method{}, byCode: map[uintptr]*Method{}}
 	for _, declaration := range declarations {

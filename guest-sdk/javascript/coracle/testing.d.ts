@@ -29,13 +29,13 @@ export interface Options {
 
 export interface Event {
   topic: string;
-  /** The method's arguments, as parsed JSON. */
+  /** The event's data, as parsed JSON. */
   data: unknown;
 }
 
 export interface Timer {
   method: string;
-  /** Plain JSON. */
+  /** The method's arguments, as parsed JSON. */
   arguments: Record<string, unknown>;
   due: Date;
   /** True if the timer is suspended until an upgrade, because its method trapped or rejected an answer. */
