@@ -78,8 +78,8 @@ fn a_new_leader_verifies_its_copy_before_it_removes_a_learner_that_has_not_answe
     fs::write(&plugin, "damaged").unwrap();
 
     let logged = cluster.log(1).len();
-    begin_placement(&cluster, "--node n1 --node n2");
     eventually("the learner to be removed", || {
+        begin_placement(&cluster, "--node n1 --node n2");
         let output = begin_placement(&cluster, "--replicas 1");
         let is_removed = cluster.log(1)[logged..].contains("remove n2");
         is_removed.then_some(()).ok_or(format!("{output:?}"))
