@@ -30,7 +30,7 @@ const (
 )
 
 // undecided lists the 4xx status codes that do not count as a refusal.
-var undecided = []int{401, 403, 408, 409, 425, 429}
+var undecided = []int{401, 403, 408, 409, 425, 429, 499}
 
 // Sent returns the messages that have no answer yet, the oldest first.
 func Sent(h *Harness) (messages []Message) {

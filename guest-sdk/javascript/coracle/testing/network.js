@@ -28,7 +28,7 @@ const MAX_ANSWER_BYTES = 64 << 10;
 const MAX_RESULT_DEPTH = 125;
 
 /** The 4xx statuses that do not count as a refusal. */
-const UNDECIDED = [401, 403, 408, 409, 425, 429];
+const UNDECIDED = [401, 403, 408, 409, 425, 429, 499];
 
 const OUTCOMES = ["ok", "refused", "failed", "unknown"];
 const ANSWER_MARK = '{ "answer":';

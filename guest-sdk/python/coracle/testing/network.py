@@ -19,7 +19,7 @@ from .timers import Pending
 # Machines that are still sending after this many messages are assumed to be in an infinite loop.
 MAX_DELIVERIES = 10_000
 # The 4xx statuses that do not count as refusals.
-UNDECIDED = 401, 403, 408, 409, 425, 429
+UNDECIDED = 401, 403, 408, 409, 425, 429, 499
 
 
 def sent(harness: Harness[Any]) -> list[Message]:

@@ -15,7 +15,7 @@ use crate::methods::{Kind, Signature};
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 
 /// The 4xx HTTP statuses that a node retries.
-const RETRIED: [u16; 6] = [401, 403, 408, 409, 425, 429];
+const RETRIED: [u16; 7] = [401, 403, 408, 409, 425, 429, 499];
 
 /// A sent message that is awaiting its answer in a unit test.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,8 @@ pub(super) const TOO_MANY_REQUESTS: u16 = 429;
 const DEFERRING: [u16; 4] = [401, 403, 425, TOO_MANY_REQUESTS];
 
 /// The handler may still be running: middleware has timed it out, or another request with the same id is in progress.
-const UNDECIDED: [u16; 2] = [408, 409];
+/// A gRPC gateway returns 499 for a handler that was cancelled, for example by a shutdown.
+const UNDECIDED: [u16; 3] = [408, 409, 499];
 
 /// Refusals that a proxy also sends while it has no route to the server.
 const NOT_FOUND: [u16; 4] = [404, 405, 407, 421];

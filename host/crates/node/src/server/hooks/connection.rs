@@ -70,7 +70,10 @@ impl Connector {
             stream = self.secure(url, stream).await?;
         }
         let mut builder = Builder::new();
+        // Some servers send these obsolete forms of headers. Rejecting the response would resend an accepted message.
         builder
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
             .max_buf_size(MAX_HEAD_BYTES)
             .max_headers(MAX_HEADERS);
         let opened = builder.handshake(TokioIo::new(stream)).await;

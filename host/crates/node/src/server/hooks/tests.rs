@@ -386,6 +386,8 @@ async fn a_response_is_reported_as_it_is_up_to_its_limit() {
             "103 Soon\r\n\r\nHTTP/1.1 204 OK\r\n\r\n",
             response(204, "", None),
         ),
+        ("204 OK\r\nx: a;\r\n b\r\n\r\n", response(204, "", None)),
+        ("204 OK\r\nx : a\r\n\r\n", response(204, "", None)),
         (&endless, response(200, &long[..=MAX_ANSWER_BYTES], None)),
         // The server ends this body without `close_notify`.
         ("200 OK\r\n\r\nok", ok()),

@@ -71,7 +71,10 @@ fn a_refusal_is_unknown_behind_a_try_that_may_have_arrived() {
             [400, 404, 401, 403, 425, 429].map(status).to_vec(),
         ),
         ("refused", vec![Attempt::NotSent("no route".into())]),
-        ("unknown", [302, 408, 409, 500, 503].map(status).to_vec()),
+        (
+            "unknown",
+            [302, 408, 409, 499, 500, 503].map(status).to_vec(),
+        ),
         ("unknown", vec![Attempt::Lost("reset".into())]),
     ];
     for (outcome, firsts) in tries {
