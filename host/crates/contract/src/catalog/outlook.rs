@@ -4,6 +4,7 @@
 //! the current state.
 
 use super::{Catalog, Entry, Layout, row_type};
+use crate::rows::RowsSummary;
 
 /// What the tables mean for a later code rollback. Each item is a sentence for the operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,17 +27,65 @@ pub fn rollback_outlook(old: &Catalog, new: &Catalog, old_converts: bool) -> Rol
                 .closed_by_writes
                 .push(format!("the old plugin has no table `{table}`")),
         }
+        let reset = reset_fields(old, new, table).into_iter();
+        outlook
+            .losses
+            .extend(reset.map(|field| format!("the values of `{field}` are not restored")));
     }
-    for table in old
-        .entries
+    outlook.losses.extend(dropped_table_losses(old, new));
+    outlook
+}
+
+/// Describes each table that an upgrade has dropped, and that is therefore empty after a code rollback.
+pub fn dropped_table_losses(old: &Catalog, new: &Catalog) -> Vec<String> {
+    old.entries
         .keys()
         .filter(|table| !new.entries.contains_key(*table))
-    {
-        outlook.losses.push(format!(
-            "the rows of the dropped table `{table}` are not restored"
-        ));
-    }
-    outlook
+        .map(|table| format!("the rows of the dropped table `{table}` are not restored"))
+        .collect()
+}
+
+/// Lists the old plugin's data that a code rollback would not bring back: the dropped tables that have `stored` rows,
+/// such as `carts[*]`, and the [`reset_fields`] of the other tables.
+pub fn unrecoverable_data(old: &Catalog, new: &Catalog, stored: &RowsSummary) -> Vec<String> {
+    let dropped = stored
+        .visible()
+        .map(|table| &table.name)
+        .filter(|name| old.entries.contains_key(*name) && !new.entries.contains_key(*name))
+        .map(|name| format!("{name}[*]"));
+    let reset = old
+        .entries
+        .keys()
+        .flat_map(|table| reset_fields(old, new, table));
+    dropped.chain(reset).collect()
+}
+
+/// Lists the old plugin's fields, such as `users[*].mail`, that lose their values when a code rollback converts a
+/// table. The new plugin discards these fields, or stores them under a name that the old plugin does not read.
+pub fn reset_fields(old: &Catalog, new: &Catalog, table: &str) -> Vec<String> {
+    let layouts = [old, new].map(|catalog| written_layout(catalog.entries.get(table)?));
+    let [Some(old), Some(new)] = layouts else {
+        return Vec::new();
+    };
+    // Rows are never converted to an earlier version, or for a plugin of release 0.3.0, whose layout names no SDK.
+    let Some(sdk) = old.sdk.as_deref().filter(|_| old.version == new.version) else {
+        return Vec::new();
+    };
+    let (old, new) = (&old.row_type, &new.row_type);
+    let discarded = row_type::check_dropping(old, new, sdk).0;
+    let unknown = row_type::check_dropping(new, old, sdk).0;
+    // Compare only the last part of each path, because an enclosing field may have been renamed too.
+    let is_unknown = |path: &str| {
+        unknown
+            .iter()
+            .any(|other| other.rsplit('.').next() == path.rsplit('.').next())
+    };
+    row_type::renamed(old, new, sdk)
+        .into_iter()
+        .filter_map(|(old_path, new_path)| is_unknown(&new_path).then_some(old_path))
+        .chain(discarded)
+        .map(|path| format!("{table}[*]{}", path.strip_prefix("row").unwrap_or(&path)))
+        .collect()
 }
 
 impl RollbackOutlook {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{MigrationError, plan, switch};
-use crate::catalog::{Catalog, Plan, RollbackOutlook, rollback_outlook};
+use crate::catalog::{Catalog, Plan, RollbackOutlook, rollback_outlook, unrecoverable_data};
 use crate::rows::{Row, Rows};
 use crate::{Digest, Limits, Schema};
 
@@ -136,6 +136,44 @@ fn the_outlook_names_dropped_fields_and_lost_uniqueness() {
     assert_eq!(outlook(&old, &wider, false).closed_by_writes.len(), 1);
     let unindexed = outlook(&old, &users(&json!({"indexes": []})), true);
     assert!(unindexed.closed_by_values[0].contains("`users.mail`"));
+}
+
+#[test]
+fn renamed_fields_discarded_fields_and_dropped_tables_are_unrecoverable() {
+    let unwritten = |names: Value| {
+        let fields = json!({"mail": {}, "email": {}});
+        users(&json!({"type": {"type": "object", "properties": fields, "x-unwritten": names}}))
+    };
+    let plain = users(&json!({}));
+    let renamed = unwritten(json!({"mail": "email"}));
+    let reads_both_names = unwritten(json!({"email": "mail"}));
+    let discarded = unwritten(json!({"mail": null}));
+    let dropped = json!({"sdk": "go", "dropped": ["users"]});
+    let migrated = users(
+        &json!({"version": 3, "migrates": true, "type": {"type": "object", "properties": {}}}),
+    );
+    let unrecoverable = |rows: &Rows, new: &Value| {
+        let plan = planned(rows, new, false).unwrap();
+        unrecoverable_data(&plan.old, &plan.new, &rows.summary().unwrap()).join(" ")
+    };
+    for (old, new, expected) in [
+        (&plain, &renamed, "users[*].mail"),
+        (&plain, &discarded, "users[*].mail"),
+        (&plain, &dropped, "users[*]"),
+        (&reads_both_names, &renamed, ""),
+        (&plain, &migrated, ""),
+        (&plain, &with_fields(&json!({"mail": {}, "age": {}})), ""),
+        (&plain, &users(&json!({"indexes": []})), ""),
+    ] {
+        assert_eq!(unrecoverable(&stored(old), new), expected, "{new}");
+    }
+    let mut empty = stored(&plain);
+    empty.clear("users");
+    assert_eq!(unrecoverable(&empty, &dropped), "");
+    for (new, loss) in [(&renamed, "`users[*].mail`"), (&dropped, "table `users`")] {
+        let losses = outlook(&plain, new, true).losses;
+        assert!(losses.concat().contains(loss), "{losses:?}");
+    }
 }
 
 #[test]

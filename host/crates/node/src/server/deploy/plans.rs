@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coracle_client::{Code, LimitUse, TakeSnapshot, UpgradePlan, Verification, Way, WayBack};
+use coracle_contract::catalog::{Catalog, unrecoverable_data};
 use coracle_contract::{Digest, MachineSpec, Schema, migration, takes_answers};
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{
-    RoundTrip, RoundTripError, StateChanges, StateRelay, Worker, stranded_answers, stranded_timers,
+    RoundTrip, RoundTripError, StateChanges, StateRelay, Unverified, Worker, stranded_answers,
+    stranded_timers,
 };
 use coracle_driver::task::Step;
 use coracle_proto::GroupId;
@@ -51,7 +53,23 @@ pub(super) struct DryRun {
     /// Why the new plugin cannot take over the rows.
     refusal: Option<String>,
     /// Why the old plugin would not get its state back.
-    pub(super) rollback_error: Option<String>,
+    rollback_error: Option<String>,
+    /// The tables and row fields that a rollback would not restore once the new plugin has written rows.
+    lost_table_data: Vec<String>,
+}
+
+impl DryRun {
+    /// Returns why an automatic rollback would fail, or would not give the old plugin all its data back.
+    pub(super) fn probation_error(self) -> Option<String> {
+        if self.rollback_error.is_some() {
+            return self.rollback_error;
+        }
+        // The rollback's own dry run misses these losses. That run starts from the old tables, and cannot notice a
+        // missing field that the old plugin omits when the field is empty.
+        let mut lost = self.state_changes?.removed;
+        lost.extend(self.lost_table_data);
+        unrecoverable_fields(&lost)
+    }
 }
 
 /// Tries other plugins on the states of fsms.
@@ -215,6 +233,11 @@ impl Plans {
             }
             plan.changed_values = Some(differences::values(&state_changes.changed));
             (plan.added_fields, plan.removed_fields) = (state_changes.added, state_changes.removed);
+            if plan.way_back.open {
+                plan.way_back
+                    .losses
+                    .extend(unrecoverable_fields(&plan.removed_fields));
+            }
         }
         if !is_converted {
             plan.no_replay =
@@ -280,15 +303,20 @@ impl Plans {
                 migration::plan(rows, new, schema.as_deref(), false)
                     .is_ok_and(|plan| !plan.jobs.is_empty())
             });
+            let mut rows = relay.rows().cloned().unwrap_or_default();
+            let catalog =
+                Catalog::read(&mut rows).map_err(|error| Unverified::Host(error.to_string()))?;
+            let stored = rows.summary().unwrap_or_default();
             let state_changes = relay.forward(new)?;
+            let lost = unrecoverable_data(&catalog, &state_changes.catalog, &stored);
             if retained.is_some() {
                 relay.set_rows(retained);
             }
-            Ok((state_changes, relay.back(old)))
+            Ok((state_changes, lost, relay.back(old)))
         });
-        let (state_changes, back) = match round_trip.await {
-            Ok((state_changes, back)) => (Some(state_changes), back),
-            Err(round_trip_error) => (None, Err(round_trip_error)),
+        let (state_changes, lost_table_data, back) = match round_trip.await {
+            Ok((state_changes, lost, back)) => (Some(state_changes), lost, back),
+            Err(round_trip_error) => (None, Vec::new(), Err(round_trip_error)),
         };
         let refusal = match (&state_changes, &back) {
             (None, Err(RoundTripError::Failed(call))) if call.step == Step::Restore => {
@@ -306,6 +334,7 @@ impl Plans {
             state_changes,
             refusal,
             rollback_error,
+            lost_table_data,
         })
     }
 
@@ -449,4 +478,29 @@ fn limit_use(name: &str, limit: u64, [before, after]: [u64; 2]) -> LimitUse {
     let mut used = LimitUse::default();
     (used.name, used.limit, used.before, used.after) = (name.into(), limit, before, after);
     used
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_field_rules_out_a_probation_even_if_the_old_plugin_accepts_the_state() {
+        let error = |removed| {
+            let changes = StateChanges {
+                removed,
+                added: vec!["/manager".into()],
+                ..StateChanges::default()
+            };
+            let dry_run = DryRun {
+                state_changes: Some(changes),
+                refusal: None,
+                rollback_error: None,
+                lost_table_data: Vec::new(),
+            };
+            dry_run.probation_error()
+        };
+        assert_eq!(error(Vec::new()), None);
+        assert!(error(vec!["/owner".into()]).unwrap().ends_with("/owner"));
+    }
 }

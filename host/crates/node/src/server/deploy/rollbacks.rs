@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use coracle_client::{Code, PluginChange, Rollback as Order, RollbackPlan, RolledBack, Way};
+use coracle_contract::catalog::{dropped_table_losses, reset_fields};
 use coracle_contract::{Digest, MachineSpec, migration};
 use coracle_driver::directory::{Author, Dropped, Revision, RevisionKind, tenant_of};
 use coracle_driver::fsm::RoundTripError;
@@ -341,7 +342,7 @@ impl Rollbacks {
                 drops_timers: order.accept_losses,
             }
         };
-        plan.losses = losses(&plan);
+        plan.losses.extend(losses(&plan));
         Ok((group, plan, Rollback { plugin, state }, pause))
     }
 
@@ -371,14 +372,21 @@ impl Rollbacks {
             .chain(back.removed);
         plan.dropped_fields = fields.chain(dropped_from_rows(&tables)).collect();
         plan.reset_fields = back.added;
+        for job in &tables.jobs {
+            // In the plan of a rollback, `new` is the catalog of the old plugin.
+            plan.reset_fields
+                .extend(reset_fields(&tables.new, &tables.old, &job.table.name));
+        }
         plan.changed_values = Some(differences::values(&back.changed));
         let old = declared_catalog(plugin, analysis.old).unwrap_or(back.catalog);
         let new = self
             .cluster
             .workers
             .get(group)
-            .and_then(|status| status.catalog.clone());
-        plan.closes_when = analysis.code(&old, &new.unwrap_or_default()).closes_when;
+            .and_then(|status| status.catalog.clone())
+            .unwrap_or_default();
+        plan.closes_when = analysis.code(&old, &new).closes_when;
+        plan.losses = dropped_table_losses(&old, &new);
         Ok(back.dropped)
     }
 

@@ -165,7 +165,7 @@ impl Upgrades {
             return Err(Failure::not_applied(Code::BadRequest, message));
         }
         let tried = self.plans.dry_run(&upgrade.name, upgrade.plugin, deadline);
-        if let Some(reason) = tried.await?.rollback_error {
+        if let Some(reason) = tried.await?.probation_error() {
             let message = format!(
                 "cannot upgrade with a probation, because the rollback fails its dry run: {reason}; nothing was \
                  changed"
