@@ -97,9 +97,16 @@ def parse_time(text: str) -> datetime:
         local = time.replace(tzinfo=zone, fold=fold)
         if time.utcoffset() in (None, local.utcoffset()):
             return local
-    if parts[1][-1] in "Zz":
-        return time.astimezone(zone)
-    raise Unfit(f"{text} has an offset that its zone does not have at that time")
+    # The rules of the zone may have changed since the time was written. Indexes and timers depend on the instant.
+    return time.astimezone(zone)
+
+
+def check_offset(text: str, time: datetime) -> None:
+    """Rejects an argument whose offset contradicts its zone. `Z` states only the instant, and fits every zone."""
+    written = text.partition("[")[0].upper()
+    offset = datetime.fromisoformat(written).utcoffset()
+    if not written.endswith("Z") and offset not in (None, time.utcoffset()):
+        raise Unfit(f"{text} has an offset that its zone does not have at that time")
 
 
 def text_says_all(time: datetime) -> bool:
@@ -127,7 +134,11 @@ class Times(Spelled):
 
     def take(self, json: Any) -> Any:
         time = from_rust(json, "_since_epoch", EPOCH) if type(json) is dict else None
-        return time or super().take(truncated(json))
+        time = time or super().take(truncated(json))
+        # A timer or a message may come from a plugin with other rules for the zone.
+        if type(json) is str and json.endswith("]") and not (running.due or is_message()):
+            check_offset(json, time)
+        return time
 
     def read_as(self, name: str, json: Any, source: Reader) -> Any:
         if name != "datetime":

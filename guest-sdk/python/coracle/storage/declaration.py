@@ -1,7 +1,9 @@
 """The member `tables` of the schema, from which the host plans an upgrade (docs/reference/contract-tables.md)."""
 
 import json
+import sys
 from collections.abc import Sequence
+from importlib import import_module
 from zlib import adler32, crc32
 
 from ..base import Form
@@ -12,6 +14,7 @@ from ..records import Fields, Nominal
 from ..scalars import STR
 from ..schema import MAX_BYTES, PARTS, Json, Types
 from ..sequences import Items, Row, Sets
+from ..times import TIMES
 from ..unions import Union
 from .row_types import OPAQUE, RowTypes, essence, type_of
 from .shapes import Shape
@@ -41,6 +44,14 @@ def described(machine: type, shape: Shape, parts: int) -> Json:
     }
 
 
+def zones_version() -> str | None:
+    """Returns the version of the time zone database that the plugin includes, if any."""
+    try:
+        return str(import_module("tzdata").IANA_VERSION) if "zoneinfo" in sys.modules else None
+    except ImportError:
+        return None
+
+
 class DeclaredTypes(RowTypes):
     """Marks registered classes, because an author's `load` function can change in any upgrade."""
 
@@ -67,6 +78,11 @@ class Fingerprint:
         if any(type(form) is Converted for form in self.numbers):
             # The type does not show a registered class within `Any`, a subclass or the key of a dictionary.
             return {} if OPAQUE in json.dumps(row_type) else {OPAQUE: True}
+        may_have_zone = any(form is TIMES or form.untyped or isinstance(form, Narrow) for form in self.numbers)
+        if may_have_zone and (version := zones_version()):
+            # A build with another database, or with none, may lack the zone of a stored time.
+            data += version.encode()
+            self.has_hidden_details = True
         if self.has_hidden_details or not shape.keys.is_primitive or "{}" in json.dumps(row_type):
             return {"x-fingerprint": f"{crc32(data):08x}{adler32(data):08x}"}
         # A type without annotations equals that of release 0.3.0, so a rebuild needs no conversion.

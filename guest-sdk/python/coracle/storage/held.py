@@ -13,7 +13,7 @@ from decimal import Decimal
 from enum import Enum
 from gc import get_referents
 from itertools import compress
-from operator import attrgetter, call, gt, ne
+from operator import attrgetter, call, gt, is_not, itemgetter, ne
 from sys import getrefcount, maxsize
 from types import FunctionType, ModuleType
 from typing import Any, Protocol
@@ -94,6 +94,12 @@ class Watch:
     def moved(self, indexed: Callable[[Any], Indexed]) -> list[bytes]:
         rows = self.rows.values()
         return sorted(compress(self.rows, map(ne, map(indexed, map(ROW, rows)), map(INDEXED, rows))))
+
+    def reassigned(self, indexed: Callable[[Any], Indexed], place: int) -> list[bytes]:
+        """Returns the rows that have another object in one indexed field. New rows must be written first."""
+        rows, field = self.rows.values(), itemgetter(place)
+        current, stored = map(field, map(indexed, map(ROW, rows))), map(field, map(INDEXED, rows))
+        return sorted(compress(self.rows, map(is_not, current, stored)))
 
     def thin(self) -> None:
         """Drops the rows that the machine no longer refers to. Changes to indexed fields must be written first."""

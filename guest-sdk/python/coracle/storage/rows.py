@@ -189,6 +189,10 @@ class Rows:
         if index:
             for key in self.watch.moved(self.shape.indexed):
                 self.write(key, self.watch.rows[key])
+            # When a zone repeats an hour, two different instants with the same local time compare equal.
+            for place in self.shape.datetime_places:
+                for key in self.watch.reassigned(self.shape.indexed, place):
+                    self.write(key, self.watch.rows[key])
             self.watch.thin()
         for key, held in [*self.unwritten.items()]:
             self.write(key, held)

@@ -1,6 +1,7 @@
 """Validates table declarations, and derives their key types, row codecs and indexes."""
 
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from operator import attrgetter
 from types import GenericAlias
 from typing import Any, NoReturn, get_args, get_origin
@@ -82,6 +83,7 @@ class Shape:
                 )
             if not time_class(known[name]) and not is_indexable(type_of(known[name])):
                 self.fault(f"an index cannot be on {name}, a {known[name].name}: expected {SUPPORTED}")
+        self.datetime_places = [place for place, name in enumerate(names) if time_class(known[name]) is datetime]
         self.indexes = {
             each: Index(self.keys, each, wanted[each], [*map(names.index, each)], [known[name] for name in each])
             for each in sorted(wanted)
