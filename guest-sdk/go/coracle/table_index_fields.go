@@ -1,6 +1,6 @@
 package coracle
 
-// Chooses the encoding of an indexed field, so that times and enums sort in their natural order.
+// Chooses the encoding of an indexed field, so that times, decimals and enums sort in their natural order.
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ const (
 	byInstant
 	// byUnderlyingValue applies to an integer or a time that marshals itself as text with another order.
 	byUnderlyingValue
+	byDecimal
 )
 
 type indexedField struct {
@@ -35,6 +36,8 @@ func indexedFieldOf(f *field, kind string) indexedField {
 		p = p.elem
 	}
 	switch {
+	case schemaBuilder{isRow: true}.shape(p)["format"] == "decimal":
+		order = byDecimal
 	case p.paired && isInteger(p) && !isDate(p):
 		order = byUnderlyingValue
 	case (p.paired || p.kind == kindHook) && isOnlyTime(p.typ):
@@ -49,6 +52,9 @@ func indexedFieldOf(f *field, kind string) indexedField {
 
 // encoding identifies the format of the entries. Release 0.3.0 also writes "go" and "go-2".
 func (x *tableIndex) encoding() string {
+	if slices.ContainsFunc(x.fields, func(f indexedField) bool { return f.order == byDecimal }) {
+		return "go-4"
+	}
 	encoding := sdkName
 	for _, f := range x.fields {
 		if f.base.isPlainTime() {
@@ -106,6 +112,12 @@ func (f indexedField) accepts(kind string) bool {
 
 // appendPart appends the part for a stored or sought value, or returns nil if an index cannot have the value.
 func (f indexedField) appendPart(list []byte, p *plan, at unsafe.Pointer) []byte {
+	if f.order == byDecimal {
+		if text := sortableDecimal(view(bytes.Trim(appendValue(nil, p, at), `"`))); text != "" {
+			return appendTextPart(list, stringPart, text)
+		}
+		return appendFieldPart(list, p, at)
+	}
 	if f.order == byUnderlyingValue && !p.isPlainTime() {
 		// Reading the text back removes what the row does not store, such as fractions of a second.
 		text := appendValue(nil, p, at)

@@ -61,12 +61,14 @@ func (s *selection) bound(t *table, values []any) string {
 	return view(list)
 }
 
-// checkTextBound panics if a text has no place in the order of a field's dates, times or enum values.
+// checkTextBound panics if a text has no place in the order of a field's dates, times, decimals or enum values.
 func (x *tableIndex) checkTextBound(f indexedField, text string) {
 	switch p := f.base; {
 	case f.order == byUnderlyingValue && f.underlyingPart(appendQuoted(nil, text)) != nil:
 		return
-	case f.order == byUnderlyingValue && isInteger(p):
+	case f.order == byDecimal && (text == "" || sortableDecimal(text) != ""):
+		return
+	case f.order == byDecimal, f.order == byUnderlyingValue && isInteger(p):
 		panic(fmt.Sprintf("the index `%s` does not accept the bound %.80q for `%s`; pass a %s",
 			x.table, text, f.name, p.name))
 	case p.typ.Kind() != reflect.Struct || isStartOfTime(text):

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"machine/coracle"
+	"math/big"
 	"slices"
 	"strconv"
 	"testing"
@@ -55,6 +56,24 @@ func TestAnIntegerEnumHasTheSameOrderInKeysAndIndexes(t *testing.T) {
 		same(t, len(keysOf(s.Rows.By("N", "urgent"))), 0)
 	})
 	failsWith(t, try(h, "ask", func(s *state) { s.Rows.By("N").From("urgent").First() }), "the bound")
+}
+
+func TestAnIndexOrdersDecimalsByValue(t *testing.T) {
+	var ascending []*big.Float
+	for _, text := range []string{
+		"-Inf", "-1e30", "-10", "-9", "-1.55", "-1.5", "-1", "-1e-9", "0", "1e-9", "0.5", "1", "1.5", "9", "1e30", "Inf",
+	} {
+		number, _ := new(big.Float).SetString(text)
+		ascending = append(ascending, number)
+	}
+	for at := range len(ascending) - 2 {
+		checkIndexOrder(t, ascending[at], ascending[at+1], ascending[at+2])
+	}
+	h := checkIndexOrder(t, nil, big.NewFloat(9), big.NewFloat(10))
+	change(h, func(s *indexed[valueRow[*big.Float]]) {
+		same(t, keysOf(s.Rows.By("N", "9.00")), []int{1})
+		same(t, keysOf(s.Rows.By("N").From("9.5").Below(100)), []int{0})
+	})
 }
 
 type mailTime struct{ time.Time }

@@ -80,6 +80,7 @@ pub(crate) const GO: Language = Language {
         "coracle/table_rows.go" = "go/coracle/table_rows.go"
         "coracle/table_convert.go" = "go/coracle/table_convert.go"
         "coracle/map_order.go" = "go/coracle/map_order.go"
+        "coracle/table_decimals.go" = "go/coracle/table_decimals.go"
         "coracle/table_index_fields.go" = "go/coracle/table_index_fields.go"
         "coracle/table_kept.go" = "go/coracle/table_kept.go"
         "coracle/table_schema.go" = "go/coracle/table_schema.go"
