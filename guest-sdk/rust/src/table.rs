@@ -2,12 +2,13 @@
 
 pub(crate) mod catalog; // what the host stores about a table
 pub(crate) mod convert; // converts a row for the host
+mod decimal; // decimals as sortable strings
 pub(crate) mod declared; // the declaration of a table
 pub(crate) mod defaults; // the defaults of a row type
 pub(crate) mod fields; // the tables of a machine
 mod index; // entries of indexes
 mod index_source; // aliases and defaults of indexed fields
-mod instant; // times as sortable strings
+pub(crate) mod instant; // times as sortable strings
 pub(crate) mod key; // keys as ordered bytes
 pub(crate) mod open; // a table without its types
 pub(crate) mod scan; // ranges of rows

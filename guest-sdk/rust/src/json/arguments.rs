@@ -30,7 +30,8 @@ impl<'a> Arguments<'a> {
     }
 
     #[inline]
-    pub(crate) fn set_origin(&mut self, is_from_machine: &'a dyn Fn() -> bool) {
+    pub(crate) fn set_origin(&mut self, is_from_machine: &'a dyn Fn() -> bool, is_timer: bool) {
+        self.reader.is_timer = is_timer;
         self.reader.is_from_machine = is_from_machine;
     }
 

@@ -8,16 +8,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use data_encoding::BASE64;
 
 use super::{Error, Result};
+use crate::methods::known::is_named;
+use crate::table::instant::to_utc;
 
 const NANOS: i128 = 1_000_000_000;
 
 /// The number of digits that a `rust_decimal::Decimal` can always represent. It rounds longer numbers.
 const DECIMAL_DIGITS: usize = 28;
 
-/// Returns whether a type that accepts strings still needs [`from_text`] to check or convert them.
+/// Returns whether a type that accepts strings still needs this module to check or convert them.
 #[inline]
 pub(super) fn misreads_text(target: &str) -> bool {
-    target.starts_with("time::") || is_decimal(target) || is_instant(target)
+    target.starts_with("time::")
+        || is_decimal(target)
+        || is_instant(target)
+        || target.ends_with("::Zoned")
 }
 
 #[inline]
@@ -31,6 +36,18 @@ pub(super) fn is_instant(target: &str) -> bool {
     target == "SystemTime"
         || target.starts_with("chrono::datetime::")
         || target.ends_with("::OffsetDateTime")
+}
+
+/// Rewrites the text of a `jiff::Zoned` as its instant in UTC, followed by its zone. jiff would reject the original
+/// offset if the rules of the zone have changed since the time was written.
+pub(super) fn zoned_instant(text: &str, target: &str) -> Option<String> {
+    /// Until 1972 some offsets had seconds, which jiff rounds in the text and restores from the zone.
+    const FIRST_EXACT_YEAR: &str = "1973";
+
+    if !is_named(target, "jiff", &["Zoned"]) || text < FIRST_EXACT_YEAR {
+        return None;
+    }
+    Some(to_utc(text)? + &text[text.find('[')?..])
 }
 
 pub(super) fn from_text(text: &str, target: &str) -> Result<Option<String>> {

@@ -222,6 +222,12 @@ impl<'t> Reader<'_, 't> {
         {
             return Ok(Token::Substitute(serde_json::Value::from(time).to_string()));
         }
+        if text.ends_with(']')
+            && let Some(instant) = foreign::zoned_instant(text, request.target)
+            && (self.dialect != Dialect::Command || self.is_timer || (self.is_from_machine)())
+        {
+            return Ok(Token::Text(instant));
+        }
         let is_foreign = match request.want {
             ValueKind::List | ValueKind::Struct => true,
             // Other SDKs write bytes in base64. From a client, `serde_bytes` takes the text itself, as in `serde_json`.

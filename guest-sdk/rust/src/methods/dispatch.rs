@@ -85,7 +85,8 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
                 .is_some_and(|name| name.starts_with("fsm:"))
         };
         let mut call = Call::new(&method.signature, arguments);
-        call.arguments.set_origin(&is_message);
+        call.arguments
+            .set_origin(&is_message, context.due.is_some());
         let start = out.len();
         let ran = (method.run)(Target::Change(machine, context), &mut call, out);
         let finished = finish(machine, ran.is_ok());

@@ -4,8 +4,8 @@ use std::cell::Cell;
 
 use super::defaults::Probe;
 use super::index_source::Source;
-use super::instant;
 use super::key::{self, PartType};
+use super::{decimal, instant};
 use crate::environment::warn;
 use crate::json::Scanner;
 use crate::methods::Shape;
@@ -26,7 +26,8 @@ pub(super) struct IndexedField {
     warns_if_absent: Cell<bool>,
     pub(super) wanted: PartType,
     encoding: Encoding,
-    may_be_instant: bool,
+    /// Converts a value or a bound to the form that sorts correctly.
+    normalize: fn(&mut Value),
 }
 
 /// The encoding of an indexed field. The variants are ordered from oldest to newest.
@@ -38,6 +39,8 @@ enum Encoding {
     OtherInstant,
     /// An alias or an omitted default, which release 0.3.0 indexed as null.
     Resolved,
+    /// A decimal, a date or a naive time, which release 0.3.0 indexed as text.
+    ByValue,
 }
 
 /// The index entry of one row.
@@ -93,16 +96,24 @@ impl IndexedField {
                 "`{name}` cannot be indexed: name a field of the rows that is a string, an integer, a bool or a time"
             ));
         };
-        let encoding = match shapes[0] {
+        let (is_decimal, is_naive) = (
+            shapes[0]["format"] == "decimal",
+            instant::is_naive(shapes[0]),
+        );
+        let (encoding, normalize): (_, fn(&mut Value)) = match shapes[0] {
+            _ if is_decimal => (Encoding::ByValue, decimal::normalize),
+            _ if is_naive => (Encoding::ByValue, instant::normalize_year),
             shape
                 if shape.is_null() || shape[OPAQUE] == true || instant::is_other_instant(shape) =>
             {
-                Encoding::OtherInstant
+                (Encoding::OtherInstant, instant::normalize)
             }
-            shape if instant::is_instant(shape) => Encoding::Instant,
-            _ => Encoding::Plain,
+            shape if instant::is_instant(shape) => (Encoding::Instant, instant::normalize),
+            _ => (Encoding::Plain, |_| {}),
         };
-        let wanted = PartType::of(&row["properties"][name]);
+        let mut wanted = PartType::of(&row["properties"][name]);
+        wanted.is_unordered &= !is_decimal;
+        wanted.sorts_all_years = is_naive;
         let mut source = Source::of(name, row, probe);
         // Programs omit a value such as an empty string so that any number of rows can have it in a unique index.
         source
@@ -115,11 +126,11 @@ impl IndexedField {
             source,
             wanted,
             encoding: if is_resolved {
-                Encoding::Resolved
+                encoding.max(Encoding::Resolved)
             } else {
                 encoding
             },
-            may_be_instant: encoding != Encoding::Plain,
+            normalize,
         })
     }
 }
@@ -141,6 +152,7 @@ impl Index {
             Some(Encoding::Instant) => "rust-2",
             Some(Encoding::OtherInstant) => "rust-3",
             Some(Encoding::Resolved) => "rust-4",
+            Some(Encoding::ByValue) => "rust-5",
         };
         Ok(Self {
             name: names.join(","),
@@ -157,9 +169,7 @@ impl Index {
     /// Encodes the values of the first fields, for an entry or a bound.
     pub(super) fn encode(&self, parts: &mut [Value]) -> Result<Vec<u8>, String> {
         for (part, field) in parts.iter_mut().zip(&self.fields) {
-            if field.may_be_instant {
-                instant::normalize(part);
-            }
+            (field.normalize)(part);
         }
         key::encode(parts)
     }

@@ -10,7 +10,7 @@ const YEAR_BIAS: i64 = 1_000_000_000_000;
 
 /// Formats a time in UTC with nine decimals. The input must be in RFC 3339, with any year and an optional `[zone]`, or
 /// in the default format of the `time` crate, such as `2026-01-31 8:30:00.0 +01:00:00`.
-fn to_utc(text: &str) -> Option<String> {
+pub(crate) fn to_utc(text: &str) -> Option<String> {
     let (date, time) = text.split('[').next()?.split_once(['T', ' '])?;
     let (date, day) = date.rsplit_once('-')?;
     let (year, month) = date.rsplit_once('-')?;
@@ -60,13 +60,33 @@ fn formatted(
     [hour, minute, second]: [i64; 3],
     fraction: &str,
 ) -> String {
+    let year = sortable_year(year);
+    format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction:0<9}Z")
+}
+
+fn sortable_year(year: i64) -> String {
     // A minus sign sorts before all digits, and a colon sorts after them.
-    let year = match year {
+    match year {
         ..0 => format!("-{:012}", YEAR_BIAS + year),
         0..=9999 => format!("{year:04}"),
         _ => format!(":{year:012}"),
-    };
-    format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction:0<9}Z")
+    }
+}
+
+/// Rewrites the signed year of a date or a naive time, so that a value such as `NaiveDate::MAX` sorts chronologically.
+pub(super) fn normalize_year(part: &mut Value) {
+    if let Value::Text(text) = part
+        && let Some(unsigned) = text.strip_prefix(['+', '-'])
+        && let Some(digits) = unsigned.find('-')
+        && let Ok(year) = text[..=digits].parse::<i32>()
+    {
+        text.replace_range(..=digits, &sortable_year(year.into()));
+    }
+}
+
+/// Whether the type is a date or a time without an offset.
+pub(super) fn is_naive(shape: &Shape) -> bool {
+    shape["format"] == "date" || is_type(shape, "chrono", &["NaiveDateTime"])
 }
 
 /// Converts a stored time to ISO 8601 if its year is outside 0 to 9999. Other stored times are in that format already.

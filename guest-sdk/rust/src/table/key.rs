@@ -71,6 +71,9 @@ pub(super) struct PartType {
     is_optional: bool,
     is_date: bool,
     is_uuid: bool,
+    is_naive: bool,
+    /// Whether a date or a naive time after the year 9999 sorts correctly, which is true only in an index.
+    pub(super) sorts_all_years: bool,
     /// A decimal or a duration that is stored as text, so that a range would select the wrong rows.
     pub(super) is_unordered: bool,
 }
@@ -84,6 +87,8 @@ impl PartType {
             kind: Kind::of(shape),
             is_optional,
             is_date: shape["format"] == "date",
+            is_naive: instant::is_naive(shape),
+            sorts_all_years: false,
             is_uuid: shape["format"] == "uuid",
             is_unordered: shape["format"] == "decimal"
                 || (shape["type"] != "integer"
@@ -94,6 +99,9 @@ impl PartType {
 
     /// Whether a part is a text that does not sort chronologically, where a date or a time is expected.
     pub(super) fn is_malformed(self, part: &Value) -> bool {
+        if self.is_naive && matches!(part, Value::Text(text) if text.starts_with(['+', ':'])) {
+            return !self.sorts_all_years;
+        }
         (self.is_date || self.kind == Some(Kind::Instant))
             && matches!(part, Value::Text(text) if !instant::is_comparable(text, self.is_date))
     }

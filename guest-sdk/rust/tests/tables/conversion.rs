@@ -8,7 +8,7 @@ use coracle_guest::testing::{Harness, json};
 use coracle_guest::{Ending, MethodHost, Table, methods};
 use serde::{Deserialize, Serialize};
 
-use crate::mocks::{jiff, rust_decimal, time};
+use crate::mocks::{chrono, jiff, rust_decimal, time};
 use crate::refused;
 
 /// Creates a machine with one table that has the given rows.
@@ -250,6 +250,69 @@ fn a_range_of_decimals_with_a_fixed_width_works() {
     let harness = table!(#[index(at)] <u32, At<rust_decimal::Decimal>>, rows);
     let range = harness.state().rows.iter().index("at").start("0.50");
     assert!(range.map(|(key, _)| key).eq([2]));
+}
+
+#[test]
+fn an_index_compares_decimals_by_value() {
+    let ascending = "-1e3 -10 -9 -1.55 -1.5 -1 -1E-9 -0.00 1e-9 0.5 1 1.50 9 10 1E+3";
+    let rows = Vec::from_iter((0..).zip(ascending.split(' ').map(|at| At { at })));
+    let mut harness = table!(#[unique(at)] <u32, At<rust_decimal::Decimal>>, rows);
+    let scan = || harness.state().rows.iter().index("at");
+    assert!(scan().map(|(key, _)| key).eq(0..15));
+    assert!(scan().start("1.5").end("10").map(|(key, _)| key).eq(11..13));
+    for at in ["1.5", "0", "1000.0", "0.000000001"] {
+        assert_eq!(harness.state().rows.by("at", at).count(), 1);
+        refused(harness.call("add", [json!([(99, At { at })])]), "is unique");
+    }
+}
+
+#[test]
+fn an_index_sorts_dates_of_all_years_chronologically() {
+    let years = ["-262143", "-0001", "2026", "+10000", "+262142"];
+    macro_rules! check_index {
+        ($Time:ty, $rest:expr) => {
+            let rows = years.map(|year| At { at: [year, $rest].concat() });
+            let harness = table!(#[index(at)] <u32, At<$Time>>, Vec::from_iter((0..).zip(&rows)));
+            let scan = || harness.state().rows.iter().index("at");
+            assert!(scan().map(|(key, _)| key).eq(0..5));
+            assert_eq!(scan().end(&rows[2].at).count(), 2);
+            assert_eq!(scan().after(Some(&rows[3].at)).count(), 1);
+            assert_eq!(scan().end(&rows[4].at).count(), 4);
+        };
+    }
+    check_index!(chrono::NaiveDate, "-12-31");
+    check_index!(chrono::NaiveDateTime, "-12-31T23:59:59");
+}
+
+#[test]
+#[should_panic = "does not accept the bound"]
+fn a_year_above_9999_is_not_a_bound_for_naive_keys() {
+    let harness = table!(<chrono::NaiveDateTime, u8>, [("2026-01-01T00:00:00", 0)]);
+    let scan = harness.state().rows.iter();
+    scan.end("+262142-12-31T23:59:59").count();
+}
+
+#[test]
+fn a_stored_zoned_time_is_read_as_an_instant_in_its_zone() {
+    methods! {
+        struct Diary {}
+
+        impl Diary {
+            #[command]
+            fn echo(&mut self, at: jiff::Zoned) -> jiff::Zoned { at }
+        }
+    }
+    let local = "2030-07-01T10:00:00-04:00[America/Asuncion]";
+    let instant = "2030-07-01T14:00:00.000000000Z[America/Asuncion]";
+    let rounded = "1960-01-01T00:00:00-00:45[Africa/Monrovia]";
+    let harness = table!(<u32, jiff::Zoned>, [(1, local), (2, rounded)]);
+    let rows = harness.state().rows.iter().to_vec();
+    assert_eq!(json!(rows), json!([instant, rounded]));
+
+    let mut host = MethodHost::<Diary>::new();
+    let command = format!(r#"echo {{"at":"{local}"}}"#);
+    assert_eq!(host.apply(&command), Ending::Ok(format!("{local:?}")));
+    assert_eq!(host.fire(&command), Ending::Ok(format!("{instant:?}")));
 }
 
 #[derive(Serialize, Deserialize)]

@@ -30,7 +30,7 @@ macro_rules! text_types {
 }
 
 pub(crate) mod chrono {
-    text_types!(DateTime, NaiveDate);
+    text_types!(DateTime, NaiveDate, NaiveDateTime);
 }
 
 pub(crate) mod uuid {
