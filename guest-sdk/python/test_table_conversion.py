@@ -1,9 +1,10 @@
 """What a plugin gives the host: the declaration of its tables, and converted rows."""
 
 import json
+import random
 import struct
 import unittest
-from dataclasses import make_dataclass
+from dataclasses import field, make_dataclass
 from enum import Enum
 from typing import Any, NamedTuple, TypedDict
 from unittest.mock import patch
@@ -129,6 +130,28 @@ class Conversion(PluginTest):
         self.assertRaisesRegex(Refused, "users.n depends on the migration", upgrade, "users")
         with patch("coracle.storage.unbuilt.MAX_ROWS", 2):
             self.assertRaisesRegex(Refused, "separate upgrade", upgrade, "rates")
+
+    def test_a_migration_cannot_copy_a_random_value_that_the_same_upgrade_generates(self):
+        before = Table[int, record(("n", int))]
+        after = Table[int, record(("n", int), ("id", float, field(default_factory=random.random)))]
+        old = Harness(machine_of({}, orders=(before, table()), users=(before, table())))
+        old._store.put(b"users", KEY, 1, b'{"n":5}')
+        for key in range(20):
+            old._store.put(b"orders", keys.encode([key]), 1, b'{"n":0}')
+
+        def upgrade(migrate):
+            orders = table(version=2, migrate=lambda *_: migrate(machine().users))
+            machine = machine_of({}, orders=(after, orders), users=(after, table(indexes=["n"])))
+            return upgraded(old, machine)
+
+        for copy in [
+            lambda users: {"n": 0, "id": users[7].id},
+            lambda users: {"n": 0, "id": next(iter(users.values())).id},
+            lambda users: {"n": random.randrange(10**9), "id": next(iter(users.by("n").scan()))[1].id},
+        ]:
+            self.assertRaisesRegex(Refused, r"row.id depends on a random value of users\[7\]", upgrade, copy)
+        new = upgrade(lambda users: {"n": users[7].n, "id": random.choice([0.0, 1.0])})
+        self.assertEqual(new.state.orders[19].n, 5)
 
     def test_refusals(self):
         node = self.start(build(version=2, migrate=lambda *_: steps.pop()()))

@@ -210,6 +210,25 @@ test("a migration reads the state and other rows, and changes neither", () => {
   assert.throws(() => old.upgrade(shop(2, ({ t }) => ({ n: t.by("n").size }))), /t.n is being built/);
 });
 
+test("a migration cannot copy a random value that the same upgrade generates", () => {
+  const Row = { n: Integer, "id?": Number };
+  const shop = (version, migrate) => (machine) => ({
+    t: new Table(Integer, Row, { version, migrate: () => migrate(machine.users) }),
+    users: new Table(Integer, Row, { indexes: ["n"], version, migrate: ({ n }) => ({ n, id: Math.random() }) }),
+  });
+  const old = filled(20, shop(1));
+  old.change(({ users }) => void users.set(0, { n: 7 }));
+  for (const copy of [
+    (users) => ({ n: 0, id: users.get(0).id }),
+    (users) => ({ n: 0, id: [...users.values()][0].id }),
+    (users) => ({ n: Math.floor(Math.random() * 1e9), id: [...users.by("n", 7).values()][0].id }),
+  ]) {
+    assert.throws(() => old.upgrade(shop(2, copy)), /row.id depends on a random value of users\[0\].*separate upgrade/);
+  }
+  const next = old.upgrade(shop(2, (users) => ({ n: users.get(0).n, id: Math.round(Math.random()) })));
+  assert.equal(next.look(({ t }) => t.get(19).n), 7);
+});
+
 test("a migration reads another table's index that is being built", () => {
   const shop = (version) => (machine) => ({
     t: new Table(Integer, N, {

@@ -158,7 +158,12 @@ export class Rows {
   /** Decodes and validates a row of any layout, without tracking it. @param {Stored} stored */
   read({ key, layout, value }) {
     try {
-      return this.#decode(key, this.layouts[layout].version, value, false);
+      const lookups = layout === this.layout ? undefined : this.store.call?.lookups;
+      const known = lookups?.get(`${this.name} ${key}`);
+      if (known) return this.#decode(key, this.version, toBytes(known.text), false);
+      const decoded = this.#decode(key, this.layouts[layout].version, value, false);
+      lookups?.set(`${this.name} ${key}`, { table: this.name, key, text: decoded.text });
+      return decoded;
     } catch (cause) {
       throw this.#unreadable(key, cause);
     }

@@ -2,6 +2,8 @@
 
 import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 
+/** @import { Lookups } from "./lookups.js" */
+
 /**
  * @typedef {object} Imports
  * @property {(table: Uint8Array, key: Uint8Array) => Uint8Array} get
@@ -29,7 +31,7 @@ import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
  * @property {string | null} last
  */
 
-/** @typedef {{ canWrite: boolean, tracksRows: boolean }} Call */
+/** @typedef {{ canWrite: boolean, tracksRows: boolean, lookups?: Lookups }} Call */
 
 /** @typedef {{ key: string, layout: number, value: Uint8Array }} Stored */
 

@@ -7,6 +7,7 @@ import { Integer, MAP, valueOf } from "../types.js";
 import { declarationOf, readLayouts } from "./catalog.js";
 import { declaredTables, fieldsOf, fieldsWithoutSettings } from "./declared.js";
 import { TableRefusal } from "./keys.js";
+import { convertChecked } from "./lookups.js";
 import { messageOf } from "./rows.js";
 import { Packed, Store, sized } from "./store.js";
 import { typed } from "./values.js";
@@ -76,15 +77,17 @@ export class Tables {
    * @param {boolean} dropsUnknown
    */
   convert(rows, key, version, value, dropsUnknown) {
-    this.begin(false);
-    try {
-      const converted = rows.convert(key, version, value, dropsUnknown);
-      // This fails if the migration has changed another row.
-      this.commit();
-      return converted;
-    } finally {
-      this.end(false);
-    }
+    return convertChecked((lookups) => {
+      this.store.call = { canWrite: false, tracksRows: true, lookups };
+      try {
+        const converted = rows.convert(key, version, value, dropsUnknown);
+        // This fails if the migration has changed another row.
+        this.commit();
+        return converted;
+      } finally {
+        this.end(false);
+      }
+    });
   }
 
   /**

@@ -1,5 +1,6 @@
 """Converts a stored row to this build's row type, when the host asks for that in an upgrade."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from struct import Struct
 
@@ -12,6 +13,8 @@ from .values import MISTYPED, type_checked
 # The flags, and the version of the row.
 HEADER = Struct("<BI")
 DROP_UNKNOWN_FIELDS = 1
+
+Conversion = Callable[[], list[bytes]]
 
 
 def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown: bool = False) -> list[bytes]:
@@ -31,7 +34,7 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
         raise Refused(str(error)) from error
 
 
-def answer_request(tables: dict[str, Rows], request: bytes) -> bytes:
+def answer_request(tables: dict[str, Rows], request: bytes, run: Callable[[Conversion], list[bytes]]) -> bytes:
     """Answers the command `coracle_convert` of docs/reference/contract-tables.md."""
     fields, end = [], HEADER.size
     for _ in range(3):
@@ -45,5 +48,5 @@ def answer_request(tables: dict[str, Rows], request: bytes) -> bytes:
     if name not in tables:
         raise Refused(f"this plugin does not declare the table {name}")
     shape, drops_unknown = tables[name].shape, bool(flags & DROP_UNKNOWN_FIELDS)
-    parts = convert(shape, key, value, version, drops_unknown)
+    parts = run(lambda: convert(shape, key, value, version, drops_unknown))
     return b"".join([NUMBER.pack(len(part)) + part for part in (key, *parts)])

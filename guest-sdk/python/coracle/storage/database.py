@@ -15,9 +15,10 @@ from ..splitting import whole
 from ..state import Saved, reader_of, unlimited
 from ..table_fields import databases
 from ..tables import Table
-from .conversion import answer_request
+from .conversion import Conversion, answer_request
 from .declaration import declaration_of
 from .held import Kept
+from .lookups import Lookups, convert_checked
 from .rows import Rows
 from .shapes import Shape
 from .store import NUMBER, Store
@@ -51,9 +52,19 @@ class Database(Transaction):
         # The host discards this instance, so an event, timer or message of a migration would be lost.
         effects, running.effects = running.effects, None
         try:
-            return self.run(lambda: answer_request(self.rows, request), may_write=False)
+            return answer_request(self.rows, request, self.run_conversion)
         finally:
             running.effects = effects
+
+    def run_conversion(self, conversion: Conversion) -> list[bytes]:
+        def run_with(lookups: Lookups) -> list[bytes]:
+            self.lookups = lookups
+            try:
+                return self.run(conversion, may_write=False)
+            finally:
+                self.lookups = None
+
+        return convert_checked(run_with)
 
     def open(self, make: Callable[[], object]) -> Any:
         """Loads the catalog, and then calls `make` to create or restore the state."""

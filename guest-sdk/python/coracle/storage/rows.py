@@ -64,7 +64,14 @@ class Rows:
             raise Unreadable(f"{self.title(key)} cannot be read ({error})") from error.__cause__
 
     def hold(self, key: bytes, layout: int, value: bytes) -> Held:
-        shape, row = self.shape, self.decoded(key, layout, value)
+        shape, lookups = self.shape, self.database.lookups
+        if lookups is None or layout == self.layout:
+            row = self.decoded(key, layout, value)
+        elif (shape, key) in lookups:
+            row = self.decoded(key, self.layout, lookups[shape, key])
+        else:
+            row = self.decoded(key, layout, value)
+            lookups[shape, key] = shape.encode(row)
         if self.database.may_write:
             self.database.parts.note(row)
         # Changes are detected by comparing with this SDK's encoding. The general codec is slow, so `write` computes

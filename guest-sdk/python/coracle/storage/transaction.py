@@ -4,6 +4,7 @@ from collections import defaultdict
 from typing import Any
 
 from .held import Parts
+from .lookups import Lookups
 from .store import Store
 
 
@@ -16,6 +17,8 @@ class Transaction:
         self.has_written = False
         self.parts = Parts()
         self.is_untracked = False
+        # None unless the call converts a row for an upgrade.
+        self.lookups: Lookups | None = None
         # The rows that an untracked query has read, by table and key, so that a key always gives the same object.
         self.loaded: defaultdict[object, dict[str, Any]] = defaultdict(dict)
 

@@ -89,6 +89,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/tables/fingerprint.js" = "javascript/coracle/tables/fingerprint.js"
         "coracle/tables/json.js" = "javascript/coracle/tables/json.js"
         "coracle/tables/kept.js" = "javascript/coracle/tables/kept.js"
+        "coracle/tables/lookups.js" = "javascript/coracle/tables/lookups.js"
         "coracle/tables/map-order.js" = "javascript/coracle/tables/map-order.js"
         "coracle/tables/forms.js" = "javascript/coracle/tables/forms.js"
         "coracle/tables/indexes.js" = "javascript/coracle/tables/indexes.js"

@@ -76,6 +76,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/storage/indexes.py" = "python/coracle/storage/indexes.py"
         "coracle/storage/key_types.py" = "python/coracle/storage/key_types.py"
         "coracle/storage/keys.py" = "python/coracle/storage/keys.py"
+        "coracle/storage/lookups.py" = "python/coracle/storage/lookups.py"
         "coracle/storage/query_rows.py" = "python/coracle/storage/query_rows.py"
         "coracle/storage/row_types.py" = "python/coracle/storage/row_types.py"
         "coracle/storage/rows.py" = "python/coracle/storage/rows.py"
