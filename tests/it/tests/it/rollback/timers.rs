@@ -1,9 +1,9 @@
 //! Dormant timers and failed probations show wherever an operator looks.
 
-use coracle_it::{Cluster, eventually};
+use coracle_it::{Cluster, eventually, plugin};
 use serde_json::json;
 
-use super::{expect, history_when, kinds, ok, run_as, twin_of};
+use super::{CONFLICT, expect, history_when, kinds, ok, run_as, twin_of};
 use crate::probe::{self, call, metric};
 
 const DORMANT: &str = "coracle_fsm_dormant_timers{fsm=\"probe\"}";
@@ -88,4 +88,38 @@ fn a_timer_that_was_dormant_before_fails_no_probation_and_tells_deployers_why_it
         history.changes[0].probation.as_ref().unwrap().state == "passed"
     });
     until_degraded_by(&cluster, "dormant");
+}
+
+#[test]
+fn plans_and_code_rollbacks_report_timers_whose_arguments_would_be_rejected() {
+    let cluster = Cluster::start_with(1, "");
+    // In the old plugin's schema, the parameter of the timer method `tick` is `no` instead of `id`.
+    let mut bytes = std::fs::read(plugin("probe")).unwrap();
+    while let Some(start) = bytes.windows(3).position(|name| name == b"_id") {
+        bytes[start..start + 3].copy_from_slice(b"_no");
+    }
+    let renamed = cluster.folder().join("renamed.wasm");
+    std::fs::write(&renamed, bytes).unwrap();
+    ok(&cluster, &format!("fsm create probe {}", renamed.display()));
+    let forecast = ok(&cluster, "upgrade probe @probe --plan");
+    ok(&cluster, "upgrade probe @probe");
+    for method in ["tick", "ring"] {
+        call(
+            &cluster,
+            "schedule",
+            json!({"method": method, "id": 7, "ms": 3_600_000}),
+        );
+    }
+
+    let loss = ["calls of `tick` would fail and stay dormant, because its parameters differ: 1"];
+    expect(&cluster, "fsm rollback probe --code", CONFLICT, &loss);
+    let downgrade = format!("upgrade probe {} --plan", renamed.display());
+    expect(&cluster, &downgrade, 0, &loss);
+    assert!(
+        forecast.contains("`tick` with the argument `id`"),
+        "{forecast}"
+    );
+
+    call(&cluster, "unschedule", json!({"method": "tick", "id": 7}));
+    ok(&cluster, "fsm rollback probe --code");
 }

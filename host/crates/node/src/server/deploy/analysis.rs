@@ -39,6 +39,7 @@ impl<'a> UpgradeAnalysis<'a> {
             .chain(self.missing_callback_reasons())
             .collect();
         way.losses = tables.losses.into_iter().chain(timers).collect();
+        way.losses.extend(self.new_parameter_losses());
         way
     }
 
@@ -124,6 +125,22 @@ impl<'a> UpgradeAnalysis<'a> {
                     method.name
                 )
             })
+    }
+
+    /// Describes the parameters that the new plugin adds to the old plugin's timer methods.
+    fn new_parameter_losses(self) -> impl Iterator<Item = String> {
+        let methods = self.new.into_iter().flat_map(|schema| &schema.methods);
+        let timers =
+            methods.filter(|method| method.kind == MethodKind::Timer && method.name != ON_MEMBERS);
+        timers.filter_map(move |method| {
+            let known = self.old?.method(method.name.as_bytes())?.params.as_ref()?;
+            let mut params = method.params.iter().flatten();
+            let added = params.find(|param| known.iter().all(|old| old.name != param.name))?;
+            Some(format!(
+                "pending calls of `{}` with the argument `{}` fail and stay dormant",
+                method.name, added.name
+            ))
+        })
     }
 
     /// The author's timer methods that only the new plugin has.

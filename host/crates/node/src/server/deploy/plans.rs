@@ -4,6 +4,7 @@
 //! method that should handle it.
 
 mod outline;
+mod rejected_calls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -176,6 +177,12 @@ impl Plans {
         };
         if let Some(cause) = self.misread_duration(group, spec, deadline).await? {
             plan.refusal.get_or_insert(cause);
+        }
+        let rejected = self
+            .rejected_calls(group, [current_spec.plugin, plugin], deadline)
+            .await?;
+        if !rejected.is_empty() {
+            plan.rehearsal = Some(Verification::not_verified(rejected.join("; ")));
         }
         let rows = self
             .cluster

@@ -275,6 +275,7 @@ impl Rollbacks {
         };
         self.check_answers((name, group), plugin, purpose, deadline)
             .await?;
+        let plugins = [current_spec.plugin, plugin];
         let mut pause = None;
         let state = if order.way == Way::Replay {
             let Some(snapshot) = self.artifacts.kept.get(group, upgrade.index) else {
@@ -336,6 +337,8 @@ impl Rollbacks {
                     .plans
                     .stranded_timers((name, group), plugin, deadline)
                     .await?;
+                let rejected = self.plans.rejected_calls(group, plugins, deadline);
+                plan.losses.extend(rejected.await?);
             }
             StateAfter::Present {
                 dropped,
