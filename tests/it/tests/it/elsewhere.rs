@@ -128,6 +128,35 @@ fn a_node_without_replicas_names_and_spreads_the_leaders() {
 }
 
 #[test]
+fn a_placement_that_another_command_replaces_is_a_conflict() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    // Enables the feature for replica counts, which needs all nodes.
+    cluster.coracle_ok(&["fsm", "place", "kv", "--replicas", "3"]);
+    let move_back = ["fsm", "place", "kv", "--node=n1"];
+    cluster.coracle_ok(&move_back);
+    cluster.stop(3);
+    let client = cluster.client_of(&[1]);
+    for target in ["--node=n3", "--all", "--replicas=3"] {
+        let mut command = cluster.command(&["fsm", "place", "kv", target, "--timeout=60s"]);
+        let mut waiting = command.spawn().unwrap();
+        eventually("the move to begin", || {
+            let members = cluster
+                .run(client.members())
+                .map_err(|error| error.to_string())?;
+            let replicas = cluster
+                .run(client.replicas("kv"))
+                .map_err(|error| error.to_string())?;
+            let has_begun =
+                members.pending.iter().any(|name| name == "kv") || replicas.replicas.is_some();
+            has_begun.then_some(()).ok_or(format!("{replicas:?}"))
+        });
+        cluster.coracle_ok(&move_back);
+        assert_eq!(waiting.wait().unwrap().code(), Some(6), "{target}");
+    }
+}
+
+#[test]
 fn a_node_that_gets_replicas_gets_leaders() {
     let cluster = Cluster::start_with(2, "[raft]\nspread_after_ms = 200\n");
     for fsm in FSMS {

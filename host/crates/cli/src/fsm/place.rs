@@ -1,11 +1,14 @@
 //! `coracle fsm place`: chooses the nodes on which an fsm runs.
 
 use clap::Args;
-use coracle_client::{Client, ClientError, PlaceFsm};
+use coracle_client::{Client, ClientError, Code, FsmReplicas, MemberList, MemberRole, PlaceFsm};
 
 use crate::convergence::{self, Outstanding};
-use crate::failure::for_admin;
+use crate::failure::{Exit, for_admin};
 use crate::{Failure, Global, console, members, placement};
+
+/// A node truncates its list of pending groups to this length.
+const MAX_LISTED_PENDING: usize = 32;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -48,7 +51,7 @@ impl Place {
         let poll = async || {
             let now = client.replicas(name).await?;
             let gap = now.nodes.len().abs_diff(count.into()) as u64;
-            let is_done = now.replicas == Some(count) && gap == 0 && now.moving.is_none();
+            let is_done = now.replicas != Some(count) || (gap == 0 && now.moving.is_none());
             Ok::<_, ClientError>((!is_done).then(|| Outstanding {
                 what: format!("{name} (on {})", placement::names(&now.nodes)),
                 replicas: Some(gap),
@@ -56,6 +59,9 @@ impl Place {
         };
         convergence::wait(global, &format!("`coracle fsm show {name}`"), poll).await?;
         let placed = client.replicas(name).await?;
+        if placed.replicas != Some(count) {
+            return Err(self.superseded(&placed));
+        }
         if global.json() {
             return console::json(&placed);
         }
@@ -77,18 +83,62 @@ impl Place {
         };
         let placed = client.place_fsm(&self.name, &PlaceFsm { nodes }).await?;
         let poll = async || {
-            let mut pending = client.members().await?.pending.into_iter();
-            let found = pending.find(|name| *name == self.name);
-            Ok::<_, ClientError>(found.map(|what| Outstanding {
-                what,
+            let pending = client.members().await?.pending;
+            let mut is_pending = pending.contains(&self.name);
+            if !is_pending && pending.len() >= MAX_LISTED_PENDING {
+                let checked = self
+                    .check_nodes(client, &list, placed.nodes.as_deref())
+                    .await;
+                is_pending = checked.is_err_and(|failure| failure.exit != Exit::NotFound);
+            }
+            Ok::<_, ClientError>(is_pending.then(|| Outstanding {
+                what: self.name.clone(),
                 replicas: None,
             }))
         };
         convergence::wait(global, "`coracle members list`", poll).await?;
+        self.check_nodes(client, &list, placed.nodes.as_deref())
+            .await?;
         if global.json() {
             return console::json(&placed);
         }
         console::message(&format!("fsm {} runs on {on}", placed.name));
         Ok(())
+    }
+
+    /// Checks that the fsm runs on the `named` nodes, or else on all nodes. An fsm also stops being pending when
+    /// another command places it elsewhere or removes it.
+    async fn check_nodes(
+        &self,
+        client: &Client,
+        members: &MemberList,
+        named: Option<&[u64]>,
+    ) -> Result<(), Failure> {
+        let actual = match client.replicas(&self.name).await {
+            // Either the fsm is removed, or the node's release does not list replicas.
+            Err(error) if error.code() == Some(Code::NotFound) => {
+                client.get_fsm(&self.name).await?;
+                return Ok(());
+            }
+            result => result?,
+        };
+        let is_wanted = |node: &u64| named.is_none_or(|named| named.contains(node));
+        let has_wanted_nodes = members
+            .members
+            .iter()
+            .filter(|member| member.role != MemberRole::Witness && !member.leaving)
+            .all(|member| !is_wanted(&member.node) || actual.nodes.contains(&member.node));
+        match actual.replicas.is_none() && has_wanted_nodes && actual.nodes.iter().all(is_wanted) {
+            true => Ok(()),
+            false => Err(self.superseded(&actual)),
+        }
+    }
+
+    fn superseded(&self, actual: &FsmReplicas) -> Failure {
+        let (name, on) = (&self.name, placement::names(&actual.nodes));
+        let text = format!(
+            "another command has changed the placement of fsm {name}, which now runs on {on}"
+        );
+        Failure::new(Exit::Conflict, text).hint(&format!("see `coracle fsm show {name}`"))
     }
 }
