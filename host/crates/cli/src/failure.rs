@@ -139,6 +139,21 @@ impl Failure {
         self
     }
 
+    /// Rewrites a hint about `fsm limits` for an fsm that a restore could not create. A restore has no `--limit` flag.
+    /// `choice` has the flags that select the fsm in the backup.
+    pub(super) fn advise_creating(&mut self, fsm: &str, plugin: &str, choice: &str) {
+        let command = format!("`coracle fsm limits {fsm} ");
+        if let Some(hint) = self.hint.as_mut().filter(|hint| hint.contains(&command)) {
+            let raise = hint.replace(
+                &command,
+                &format!("`coracle fsm create {fsm} {plugin} --limit "),
+            );
+            *hint = format!(
+                "{raise}, adding the fsm's original --config and other limits; then restore with `{choice} --replace`"
+            );
+        }
+    }
+
     /// Rewrites a hint about `fsm limits` to the `--limit` flag, for an fsm that was removed after its creation failed.
     pub(super) fn for_removed_fsm(mut self, fsm: &str) -> Self {
         let command = format!("`coracle fsm limits {fsm} ");

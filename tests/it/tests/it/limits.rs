@@ -41,6 +41,29 @@ fn warning(cluster: &Cluster, words: &str) -> String {
 }
 
 #[test]
+fn the_hint_restores_a_missing_fsm_that_exceeds_its_saved_limit() {
+    let cluster = probe::start(1, "");
+    ok(
+        &cluster,
+        "call probe schedule method=tick id=0 ms=3600000 count=100",
+    );
+    ok(&cluster, "fsm limits probe timer_bytes=1000");
+    let location = cluster.folder().join("saved");
+    ok(&cluster, &format!("backup {}", location.display()));
+    ok(&cluster, "fsm remove probe");
+    let restore = format!("restore {}", location.display());
+    let (_, said) = run(&cluster, &restore);
+    let command = said
+        .split('`')
+        .find_map(|part| part.strip_prefix("coracle "));
+    ok(&cluster, command.expect(&said));
+    let flags = said.split('`').find(|part| part.ends_with("--replace"));
+    ok(&cluster, &format!("{restore} {}", flags.expect(&said)));
+    let timers = cluster.run(probe::probe(&cluster).timers()).unwrap();
+    assert_eq!(timers.pending, 100);
+}
+
+#[test]
 fn one_hint_is_enough_for_a_command_that_needs_many_times_its_limit() {
     let cluster = probe::start(1, "[ceilings]\nreply_bytes = 9000000");
     ok(&cluster, "fsm limits probe memory_bytes=4000000");

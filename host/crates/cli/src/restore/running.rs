@@ -101,6 +101,15 @@ impl Options {
         if let Err(failure) = self.resume_links(client, saved, &jobs).await {
             failures.insert(0, failure);
         }
+        for job in jobs
+            .iter()
+            .filter(|job| job.result == Step::Failed && job.existing.is_none())
+        {
+            let (plugin, choice) = (job.saved.plugin().to_string(), job.choice());
+            for failure in &mut failures {
+                failure.advise_creating(job.fsm, &plugin, &choice);
+            }
+        }
         print_results(global, saved, &jobs)?;
         report_failures(global, saved, failures)
     }
