@@ -293,8 +293,8 @@ fn default_hint(error: &ClientError) -> Option<String> {
             "start a node with `coracle start`, or specify a running node with --endpoint or CORACLE_ENDPOINTS"
         }
         ClientError::Unknown(_) => {
-            "the request may have been applied; check before retrying, or repeat `coracle apply` with the same \
-             --key"
+            "the request may have been applied; check before retrying. If you passed --key to `coracle apply` or \
+             `coracle call`, you can safely repeat that command"
         }
         ClientError::Protocol(_) => {
             "check that --endpoint names the HTTP port of a node, and that `coracle` is not older than the node"

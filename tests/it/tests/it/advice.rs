@@ -77,6 +77,24 @@ pub(crate) fn wait_until_current(cluster: &Cluster, node: u64, fsm: &str) {
 }
 
 #[test]
+fn removing_a_node_is_advised_only_while_a_majority_remains() {
+    let mut cluster = Cluster::start_as_upgraded();
+    cluster.kill(3);
+    eventually("the advice to remove n3", || {
+        let hint = remedy(&cluster, "n3 does not answer");
+        hint.contains("members remove n3").then_some(()).ok_or(hint)
+    });
+
+    cluster.kill(2);
+    has(&remedy(&cluster, "no majority"), "coracle recover");
+    let hint = remedy(&cluster, "n2 does not answer");
+    assert!(
+        hint.starts_with("start the node") && !hint.contains("members remove"),
+        "{hint}"
+    );
+}
+
+#[test]
 fn a_surviving_replica_is_kept_although_the_cluster_has_not_enabled_the_feature() {
     let mut cluster = with_kv(Cluster::start_as_upgraded(), "--node n2,n3");
     has(

@@ -189,7 +189,9 @@ fn evaluate_groups<'a>(
             topics.entry(topic).or_default().push(name);
         }
     }
-    let of_nodes = nodes.iter().flat_map(|node| node_findings(*node, survey));
+    let of_nodes = nodes
+        .iter()
+        .flat_map(|node| node_findings(*node, survey, has_directory));
     let of_groups = topics.iter().map(|(topic, names)| topic.finding(names));
     let mut health = Health::default();
     let lost = lost.into_iter().filter(|_| has_directory);
@@ -207,12 +209,16 @@ fn evaluate_groups<'a>(
     health
 }
 
-fn node_findings(node: NodeId, survey: &Survey) -> Vec<Finding> {
+fn node_findings(node: NodeId, survey: &Survey, has_directory: bool) -> Vec<Finding> {
     let Some(report) = survey.get(&node) else {
-        let remedy = format!(
-            "start the node, or check its network, clock and log; if it is permanently lost, run `coracle members \
-             remove {node}` and add a new node"
-        );
+        let restart = "start the node, or check its network, clock and log";
+        // A removal needs a majority of the directory. Without a majority, the directory's finding has the remedy.
+        let remedy = match has_directory {
+            true => format!(
+                "{restart}; if it is permanently lost, run `coracle members remove {node}` and add a new node"
+            ),
+            false => restart.to_owned(),
+        };
         return vec![Finding::new(
             Degraded,
             format!("{node} does not answer"),
