@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use coracle_contract::{Digest, Limits};
+use coracle_contract::{Digest, FrameError, Limits};
 use proptest::prelude::*;
 
 use super::*;
