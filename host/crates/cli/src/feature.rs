@@ -14,6 +14,7 @@ Features:
   corrections         clients that keep a queue full cannot hold up messages from other fsms
   operations          restores and removals finish automatically, even while a node is down
   progress            more ways to retry, move and report work that would otherwise be stuck
+  safeguards          clients that keep a queue full cannot hold up timers
   timer-order         overdue timers fire in the order of their due times
   verified-backups    `health` and metrics report when a backup was last test-restored
 

@@ -88,6 +88,8 @@ features! {
     Rows = "rows",
     /// The corrected rules for applying entries, which docs/internals/formats.md lists.
     Corrections = "corrections",
+    /// Further corrected rules for applying entries, which docs/internals/formats.md lists.
+    Safeguards = "safeguards",
 }
 
 impl Feature {

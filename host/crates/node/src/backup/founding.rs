@@ -60,6 +60,7 @@ impl<'a> Founding<'a> {
             Feature::Operations,
             Feature::Progress,
             Feature::Corrections,
+            Feature::Safeguards,
         ];
         new.state.features = inventory.features.clone();
         new.state

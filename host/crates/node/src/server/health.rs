@@ -599,6 +599,10 @@ impl Monitor {
                 Feature::Corrections,
                 "clients that keep a queue full can hold up incoming messages",
             )),
+            directory.uses(Feature::Messages).then_some((
+                Feature::Safeguards,
+                "clients that keep a queue full can hold up timers",
+            )),
             directory.fsms.values().next().map(|_| {
                 (
                     Feature::Operations,

@@ -73,6 +73,7 @@ fn a_feature_waits_for_the_old_node_and_then_keeps_it_out() {
             "feature corrections",
             "feature operations",
             "feature progress",
+            "feature safeguards",
             "feature tokenless",
             "feature timer-order",
             "feature verified-backups",
