@@ -11,6 +11,7 @@
 mod backfill;
 mod converter;
 mod error;
+mod inputs;
 mod legacy;
 mod operation;
 mod start;
@@ -23,6 +24,7 @@ use self::backfill::{Batch, Space};
 use self::converter::Converter;
 pub use self::converter::{CONVERT, Restore};
 pub use self::error::{Failure, MigrationError};
+pub use self::inputs::track_inputs;
 pub use self::legacy::require_indexes;
 pub use self::operation::{MigrationStatus, TableProgress, abort, begin, interrupt, release};
 pub use self::start::{Conversion, start};
@@ -95,13 +97,7 @@ impl Target<'_> {
     ) -> Result<u64, MigrationError> {
         // The plan is made for each step, because a table that was empty before may have rows now.
         let plan = self.plan(rows)?;
-        self.convert(
-            rows,
-            &plan,
-            state,
-            restore,
-            (max_rows.into(), MAX_STEP_FUEL),
-        )
+        self.convert(rows, &plan, state, restore, (Some(max_rows), MAX_STEP_FUEL))
     }
 
     /// Converts all remaining rows, and replaces the tables with their shadows. If `old_plugin` is given, the replaced
@@ -138,7 +134,7 @@ impl Target<'_> {
         }
         reinstate(rows, self.spec.plugin)?;
         let plan = self.plan(rows)?;
-        let fuel = self.convert(rows, &plan, state, restore, (u64::MAX, max_fuel))?;
+        let fuel = self.convert(rows, &plan, state, restore, (None, max_fuel))?;
         let is_complete = backfill::is_complete(rows);
         if is_complete {
             switch::swap(rows, &plan, old_plugin, self.spec.plugin)?;
@@ -146,30 +142,55 @@ impl Target<'_> {
         Ok(is_complete.then_some(fuel))
     }
 
+    /// Converts the rows of a step, or without `step_rows`, those of the switch. Returns the fuel used.
     fn convert(
         &self,
         rows: &mut Rows,
         plan: &Plan,
         state: &[u8],
         restore: Restore<'_>,
-        (max_rows, max_fuel): (u64, u64),
+        (step_rows, max_fuel): (Option<u32>, u64),
     ) -> Result<u64, MigrationError> {
-        backfill::follow_plan(rows, plan);
+        let follow_plan = |rows: &mut Rows| {
+            inputs::due_jobs(rows, plan, step_rows.is_none())
+                .inspect(|jobs| backfill::follow_plan(rows, jobs))
+        };
+        follow_plan(rows)?;
         let space = &Space::new(rows, plan, &self.spec.limits);
-        if backfill::is_complete(rows) {
+        if backfill::is_complete(rows) && !inputs::exist(rows) {
             return space.check(rows).map(|()| 0);
         }
-        let view = switch::converter_view(rows, plan, self.spec.plugin)?;
-        let mut converter = Converter::start(self, state, &view, restore)?;
-        let batch = Batch {
-            rows,
-            jobs: &plan.jobs,
-            converter: &mut converter,
-            space,
-        };
-        batch.run(max_rows, max_fuel)?;
-        space.check(rows)?;
-        converter.end()
+        let max_rows = step_rows.map_or(u64::MAX, u64::from);
+        let conversions_before = rows.migration().conversions;
+        let (mut done, mut fuel, mut calls) = (0, 0, 0);
+        // Each table whose conversions read other data ends its converter.
+        loop {
+            let view = switch::converter_view(rows, plan, self.spec.plugin)?;
+            let mut converter = Converter::start(self, state, view, calls, restore)?;
+            inputs::discard_outdated(rows, &mut converter)?;
+            let batch = Batch {
+                jobs: &follow_plan(rows)?,
+                rows,
+                converter: &mut converter,
+                space,
+            };
+            batch.run(max_rows - done, max_fuel - fuel)?;
+            let read = converter.inputs.take();
+            if let Some((table, names)) = &read {
+                inputs::record(rows, plan, table, names, &mut converter)?;
+                follow_plan(rows)?;
+            }
+            space.check(rows)?;
+            (done, calls) = (
+                rows.migration().conversions - conversions_before,
+                converter.calls,
+            );
+            fuel = converter.end()?.saturating_add(fuel);
+            if read.is_none() || backfill::is_complete(rows) || done >= max_rows || fuel >= max_fuel
+            {
+                return Ok(fuel);
+            }
+        }
     }
 
     /// A blocking conversion may use one command's fuel for each row, and the fuel of a restore for each MiB. Part of

@@ -10,6 +10,7 @@
 mod error;
 mod format;
 mod gaps;
+mod reads;
 mod recent;
 mod scan;
 mod shadow;
@@ -28,6 +29,8 @@ use table::Table;
 
 pub use error::{RowsError, StoreError};
 pub use format::{Chunks, PlainRows};
+pub use reads::ALL_DATA;
+pub(crate) use reads::{MAX_READ_NAMES, ReadLog};
 pub use scan::Range;
 pub(crate) use shadow::{Backfill, Retained, Role};
 pub use shadow::{Operation, is_internal};
@@ -58,6 +61,8 @@ pub struct Rows {
     /// The tables and indexes that a schema change has not built yet. Set only for the temporary instance that converts
     /// rows, and never saved.
     unavailable: Arc<[String]>,
+    /// Set only for the temporary instance that converts rows, and never saved.
+    read_log: Option<ReadLog>,
     /// The id of the next table. None is used twice, so the rows of a cleared table need not be deleted.
     next_id: u64,
     bytes: u64,

@@ -40,4 +40,26 @@ pub enum MigrationEntry {
     Abort { id: Index, reason: String },
     /// Deletes the tables that are retained for a rollback to this plugin.
     Release { plugin: Digest },
+    /// Makes an operation convert rows again if other data that their migration has read changes. Needs the feature
+    /// `safeguards`.
+    TrackInputs { id: Index },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::payload::{Body, decode, encode_host};
+
+    #[test]
+    fn the_entry_that_tracks_inputs_has_its_golden_bytes() {
+        coracle_golden::check(
+            "golden/payload-migration-inputs.v1.hex",
+            &[(
+                "track-inputs",
+                Body::Migration(MigrationEntry::TrackInputs { id: 300 }),
+            )],
+            |body| encode_host(0x0102, [9; 32], body).to_vec(),
+            |bytes| decode(&bytes.to_vec().into()).expect("decodes").body,
+        );
+    }
 }

@@ -38,6 +38,10 @@ impl World {
             request,
         });
         self.pending = self.pending.or(Some(self.last()));
+        // Operations of earlier releases lack this entry, so cover both kinds.
+        if let Some(id) = self.pending.filter(|id| id % 2 == 0) {
+            self.migration(MigrationEntry::TrackInputs { id });
+        }
         self.pacer = Pacer::default();
     }
 

@@ -329,6 +329,13 @@ fn can_reuse_index(before: &Entry, index: &IndexDeclaration, version: u32) -> bo
 }
 
 impl Job {
+    /// Whether the author's migration runs for any row.
+    pub fn runs_migration(&self) -> bool {
+        self.versions
+            .values()
+            .any(|version| *version < self.table.version)
+    }
+
     /// The indexes that are built, with their names in the store.
     pub fn built_indexes(&self) -> impl Iterator<Item = (String, &IndexDeclaration)> {
         let indexes = self

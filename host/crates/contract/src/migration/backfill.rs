@@ -21,18 +21,18 @@ const PAGE_ROWS: usize = 64;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// Starts a backfill for each new job, and discards the backfills that no longer match the plan.
-pub(super) fn follow_plan(rows: &mut Rows, plan: &Plan) {
+pub(super) fn follow_plan(rows: &mut Rows, jobs: &[Job]) {
     for (table, backfill) in rows.migration().backfills.clone() {
         let matches = |job: &Job| {
             job.table.name == table
                 && job.layout == backfill.layout
                 && job.shadows() == backfill.shadows
         };
-        if !plan.jobs.iter().any(matches) {
+        if !jobs.iter().any(matches) {
             rows.discard_backfill(&table);
         }
     }
-    for job in &plan.jobs {
+    for job in jobs {
         let backfill = Backfill {
             shadows: job.shadows(),
             layout: job.layout,
@@ -143,12 +143,15 @@ pub(super) struct Batch<'a, 'b> {
 }
 
 impl<'a> Batch<'a, '_> {
-    /// Converts rows until the shadows are complete or a limit is reached. At least one row is converted.
+    /// Converts rows until the shadows are complete, a limit is reached, or the next table needs a new converter. At
+    /// least one row is converted.
     pub(super) fn run(mut self, max_rows: u64, max_fuel: u64) -> Result<(), MigrationError> {
         // Also limit the number of rows: deleted rows use no fuel in the converter, but still take time.
         let max_rows = max_rows.min(max_fuel / HOST_ROW_FUEL);
         let (max_fuel, mut done) = (max_fuel.saturating_add(self.converter.fuel_used()), 0);
-        while let Some((job, cursor)) = self.next_work() {
+        while let Some((job, cursor)) = self.next_work()
+            && self.converter.can_convert(job)
+        {
             let (table, dirty) = (&job.table.name, Role::Dirty.of(&job.table.name));
             let page = match &cursor {
                 Some(cursor) => self.page(table, cursor)?,

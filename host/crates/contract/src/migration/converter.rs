@@ -3,14 +3,17 @@
 //! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
 //! releases. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::inputs::{self, StateChecksums};
 use super::start::{Conversion, SavedState};
 use super::{MigrationError, Target};
 use crate::catalog::Job;
 use crate::frame::Reader;
-use crate::rows::{MAX_VALUE_BYTES, Row, Rows};
+use crate::rows::{MAX_VALUE_BYTES, ReadLog, Row, Rows};
 use crate::{
     Ending, Environment, Fault, FrameError, Machine, MachineSpec, Origin, Sink, Source,
     write_commands,
@@ -40,10 +43,15 @@ pub type Restore<'a> = &'a dyn Fn(&MachineSpec, &mut dyn Source) -> Result<Box<d
 pub(super) struct Converter<'a> {
     target: &'a Target<'a>,
     machine: Box<dyn Machine>,
-    calls: u32,
+    /// The calls so far in this log entry. Each call has its own stream of random numbers.
+    pub(super) calls: u32,
     host_fuel: u64,
     /// The hashes of the state and of the rows before the first migration ran.
     before_migrations: Option<(u64, u64)>,
+    read_log: ReadLog,
+    /// The table whose conversions have read other data, and the names of that data.
+    pub(super) inputs: Option<(String, BTreeSet<String>)>,
+    state_checksums: Option<StateChecksums>,
 }
 
 /// A row in the new schema.
@@ -59,7 +67,8 @@ impl<'a> Converter<'a> {
     pub(super) fn start(
         target: &'a Target<'a>,
         state: &[u8],
-        view: &Rows,
+        mut view: Rows,
+        calls: u32,
         restore: Restore<'_>,
     ) -> Result<Self, MigrationError> {
         let mut spec = target.spec.clone();
@@ -67,14 +76,44 @@ impl<'a> Converter<'a> {
         limits.command_fuel = limits.command_fuel.saturating_mul(ROW_FUEL_FACTOR);
         limits.reply_bytes = limits.reply_bytes.max(REPLY_BYTES);
         limits.group_reply_bytes = limits.group_reply_bytes.max(REPLY_BYTES);
-        let machine = restore(&spec, &mut SavedState::new(state, view, Conversion::Skip));
+        let read_log = match inputs::is_tracking(&view) {
+            true => view.log_reads(),
+            false => ReadLog::default(),
+        };
+        let machine = restore(&spec, &mut SavedState::new(state, &view, Conversion::Skip));
         Ok(Self {
             target,
             machine: machine?,
-            calls: 0,
+            calls,
             host_fuel: HOST_BYTE_FUEL * state.len() as u64,
             before_migrations: None,
+            read_log,
+            inputs: None,
+            state_checksums: None,
         })
+    }
+
+    /// An instance may cache what it has read, so the inputs of a second table would be incomplete.
+    pub(super) fn can_convert(&self, job: &Job) -> bool {
+        self.inputs
+            .as_ref()
+            .is_none_or(|(table, _)| *table == job.table.name)
+    }
+
+    pub(super) fn rows(&self) -> Option<&Rows> {
+        self.machine.rows()
+    }
+
+    pub(super) fn state_checksums(&mut self) -> Result<&StateChecksums, Fault> {
+        let checksums = if let Some(known) = self.state_checksums.take() {
+            known
+        } else {
+            let mut state = BufferSink(Vec::new());
+            self.machine.snapshot(self.target.environment, &mut state)?;
+            self.host_fuel += HOST_BYTE_FUEL * state.0.len() as u64;
+            StateChecksums::of(&state.0)
+        };
+        Ok(self.state_checksums.insert(checksums))
     }
 
     pub(super) fn fuel_used(&self) -> u64 {
@@ -99,12 +138,16 @@ impl<'a> Converter<'a> {
         for part in [job.table.name.as_bytes(), key, row.value()] {
             append(&mut command, part);
         }
+        // Reads by `restore` and `snapshot` are not inputs.
+        self.read_log.set(self.inputs.take().unwrap_or_default().1);
         let reply = call_as_timer(
             &mut *self.machine,
             self.target.environment,
             self.calls,
             &command,
         )?;
+        let names = self.read_log.take();
+        self.inputs = (!names.is_empty()).then(|| (job.table.name.clone(), names));
         self.calls = self.calls.wrapping_add(1);
         self.host_fuel += HOST_ROW_FUEL + HOST_BYTE_FUEL * (command.len() + reply.len()) as u64;
         let converted = Converted::decode(&reply, job.table.indexes.len())
@@ -152,6 +195,19 @@ impl Converted {
             value,
             entries,
         })
+    }
+}
+
+/// The fsm's `snapshot_bytes` limits the size of this buffer.
+struct BufferSink(Vec<u8>);
+
+impl Sink for BufferSink {
+    fn write(&mut self, chunk: &[u8]) -> Result<(), String> {
+        self.0
+            .try_reserve(chunk.len())
+            .map_err(|error| error.to_string())?;
+        self.0.extend(chunk);
+        Ok(())
     }
 }
 

@@ -107,6 +107,7 @@ pub(super) fn end(rows: &mut Rows) -> Option<Operation> {
     for table in Vec::from_iter(rows.migration().backfills.keys().cloned()) {
         rows.discard_backfill(&table);
     }
+    super::inputs::stop_tracking(rows);
     let state = rows.migration_mut();
     state.conversions = 0;
     state.pending.take()

@@ -30,6 +30,10 @@ pub(crate) enum Role {
     OldKeys = 4,
     /// The contents of a table or index before the last switch.
     Retained = 5,
+    /// A checksum of each table and state field that the conversions have read. Needs the feature `safeguards`.
+    Inputs = 6,
+    /// One table for the whole operation, with the number of restarts of each backfill. Needs the same feature.
+    Restarts = 7,
 }
 
 impl Role {
@@ -175,7 +179,8 @@ impl Rows {
             && let Some(backfill) = self.migration_mut().backfills.remove(table)
         {
             let shadows = backfill.shadows.iter().map(|name| Role::Shadow.of(name));
-            let others = [Role::Dirty, Role::Converted, Role::OldKeys].map(|role| role.of(table));
+            let others = [Role::Dirty, Role::Converted, Role::OldKeys, Role::Inputs]
+                .map(|role| role.of(table));
             shadows
                 .chain(others)
                 .for_each(|name| self.set_table(&name, None));

@@ -87,6 +87,11 @@ impl MigrationApplier<'_> {
             (MigrationEntry::Abort { id, reason }, Some(pending)) if pending.id == id => {
                 self.abort(&mut rows, &reason)
             }
+            (MigrationEntry::TrackInputs { id }, Some(pending)) if pending.id == id => {
+                migration::track_inputs(&mut rows).map_err(|error| {
+                    StepError::from(error).unexpected(self.replicated.applied())
+                })?;
+            }
             (MigrationEntry::Release { plugin }, _) if status.retained_for == Some(plugin) => {
                 migration::release(&mut rows);
                 self.snapshots.make_urgent();

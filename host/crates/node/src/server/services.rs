@@ -157,7 +157,7 @@ impl Services {
         let revisions = Revisions::new(&parts, &features, &locks);
         let histories = Histories::new(&parts);
         let replays = Replays::new(&parts, &features);
-        let migrations = Migrations::new(&parts, &revisions);
+        let migrations = Migrations::new(&parts, &features, &revisions);
         let upgrade_tracker = UpgradeTracker::new(&parts, &migrations);
         let online = (&migrations, &upgrade_tracker);
         let plans = Plans::new(

@@ -3,7 +3,7 @@
 //! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
 //! releases. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
-use coracle_contract::rows::{MAX_NAME_BYTES, Range, Row, Rows, RowsError, is_internal};
+use coracle_contract::rows::{ALL_DATA, MAX_NAME_BYTES, Range, Row, Rows, RowsError, is_internal};
 use wasmtime::Result;
 use wasmtime::component::{Linker, WasmList};
 
@@ -111,7 +111,7 @@ fn clear(mut store: Context<'_>, (table,): (List,)) -> Result<()> {
 fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
     charge(&mut store, CALL_FUEL)?;
     let (summary, mut bytes) = (
-        readable_rows(store.data_mut())?
+        readable_table(store.data_mut(), ALL_DATA)?
             .summary()
             .unwrap_or_default(),
         Vec::new(),
@@ -173,6 +173,7 @@ pub(super) fn readable_table<'a>(
     table: &str,
 ) -> Result<&'a mut Rows, GuestError> {
     let rows = readable_rows(data)?;
+    rows.note_read(table);
     match rows.is_unavailable(table) {
         true => Err(GuestError::trap(format!(
             "a migration cannot read `{table}`, because the same upgrade rebuilds it: split the change into two upgrades"

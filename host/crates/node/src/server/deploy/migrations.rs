@@ -35,6 +35,7 @@ use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::deploy::revisions::Revisions;
+use crate::server::features::Features;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::rpc::reply::AppliedEntry;
@@ -58,18 +59,24 @@ pub(crate) struct Migrations {
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     artifacts: Arc<ArtifactStore>,
+    features: Arc<Features>,
     revisions: Arc<Revisions>,
     /// Wakes the backfill task.
     begun: Notify,
 }
 
 impl Migrations {
-    pub(crate) fn new(parts: &Components, revisions: &Arc<Revisions>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        features: &Arc<Features>,
+        revisions: &Arc<Revisions>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             artifacts: Arc::clone(&parts.artifacts),
+            features: Arc::clone(features),
             revisions: Arc::clone(revisions),
             begun: Notify::new(),
         })
@@ -177,6 +184,12 @@ impl Migrations {
             .map(|job| conversion_bytes(job, rows))
             .fold(0, u64::saturating_add);
         self.check_capacity(group, bytes, deadline).await?;
+        // Without this feature, a migration that reads other data could store outdated values.
+        if !intent.is_rollback() && plan.jobs.iter().any(Job::runs_migration) {
+            self.features
+                .use_feature_soon(Feature::Safeguards, deadline)
+                .await?;
+        }
         Ok(true)
     }
 

@@ -11,6 +11,7 @@ use coracle_client::{Code, Outcome};
 use coracle_contract::Digest;
 use coracle_contract::migration::Operation;
 use coracle_driver::directory::{DirectoryState, History};
+use coracle_driver::features::Feature;
 use coracle_driver::migration::{MigrationEntry, Next, Pacer};
 use coracle_driver::payload::Attachment;
 use coracle_driver::shares::Work;
@@ -189,6 +190,14 @@ impl Backfills {
     /// Proposes steps until few enough rows remain for the switch.
     async fn convert(&self, group: GroupId, operation: &Operation) -> Result<(), Failure> {
         let (id, plugin, mut pacer) = (operation.id, operation.plugin, Pacer::default());
+        if self.cluster.directory().uses(Feature::Safeguards) {
+            let deadline = Instant::now() + ENTRY_TIMEOUT;
+            let _group_guard = self.locks.acquire(group, deadline).await?;
+            self.check_pending(group, id)?;
+            self.migrations
+                .propose(group, MigrationEntry::TrackInputs { id }, deadline)
+                .await?;
+        }
         while let Next::Step { rows, after } = pacer.next() {
             sleep(after).await;
             // A rollback is charged too, but must proceed even if the bad plugin exhausts the quota.
