@@ -8,7 +8,7 @@ from dataclasses import field, make_dataclass
 from enum import Enum
 from typing import Any, NamedTuple, TypedDict
 from unittest.mock import patch
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import test_methods
 from coracle import Refused, Table, emit, host, register, table
@@ -52,7 +52,7 @@ class Declaration(PluginTest):
             "version": 2,
             "migrates": True,
             "type": {"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]},
-            "indexes": [{"name": "n", "unique": True, "encoding": "python"}],
+            "indexes": [{"name": "n", "unique": True, "encoding": "python-2"}],
         }
         self.assertEqual(schema["tables"], {"sdk": "python", "dropped": ["carts"], "declared": [declared]})
         self.assertEqual(schema["methods"][2:], [{"name": "coracle_convert", "kind": "table_conversion"}])
@@ -146,12 +146,21 @@ class Conversion(PluginTest):
 
         for copy in [
             lambda users: {"n": 0, "id": users[7].id},
+            lambda users: {"n": 0, "id": users[7].id + random.random()},
+            lambda users: {"n": 0, "id": uuid4().int * users[7].id},
             lambda users: {"n": 0, "id": next(iter(users.values())).id},
             lambda users: {"n": random.randrange(10**9), "id": next(iter(users.by("n").scan()))[1].id},
         ]:
             self.assertRaisesRegex(Refused, r"row.id depends on a random value of users\[7\]", upgrade, copy)
         new = upgrade(lambda users: {"n": users[7].n, "id": random.choice([0.0, 1.0])})
         self.assertEqual(new.state.orders[19].n, 5)
+
+    def test_a_conversion_reports_the_fields_of_the_state_that_it_reads(self):
+        users = Table[int, int], table(version=2, migrate=lambda *_: node.plugin.state.fee)
+        node = self.start(machine_of({}, users=users, fee=(int, 3), calls=(int, 0)))
+        with patch.object(host.store, "count") as count:
+            self.assertEqual(node.apply(request(b"0"), due=1), [(0, sized(KEY, b"3").decode(), [])])
+        count.assert_called_once_with(b".state.fee")
 
     def test_refusals(self):
         node = self.start(build(version=2, migrate=lambda *_: steps.pop()()))

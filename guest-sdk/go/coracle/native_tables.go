@@ -246,3 +246,6 @@ func storedLayouts() map[string][]uint32 {
 	}
 	return found
 }
+
+// isMachineGlobal is false in a unit test, where no command runs during an upgrade.
+func isMachineGlobal() bool { return false }

@@ -32,6 +32,8 @@ type database struct {
 	hasWritten bool
 	// refusal is the error passed to must. It refuses the call even if the machine recovers from the panic.
 	refusal *fault
+	// hasMigrated is true once this instance has migrated a row for the host.
+	hasMigrated bool
 	// kept are the parts of rows that the machine has kept from earlier commands.
 	kept []keptPart
 	// keepingTypes caches the results of mayKeepPart.

@@ -11,6 +11,9 @@ import (
 
 const convertMethod = "coracle_convert"
 
+// stateTable stands for the machine's state. After a read of it, the host converts rows again if the state changes.
+const stateTable = ".state"
+
 // The flags of a conversion.
 const (
 	dropUnknownFields byte = 1 << iota
@@ -53,6 +56,12 @@ func (db *database) convert(list, request []byte) (_ []byte, status byte) {
 	at := slices.IndexFunc(db.tables, func(t *table) bool { return t.name == name })
 	if !isValid || at < 0 {
 		return append(list, convertMethod+": the request is malformed, or names an unknown table"...), statusBadCall
+	}
+	if c.version < db.tables[at].version && !db.hasMigrated {
+		db.hasMigrated = true
+		if isMachineGlobal() {
+			hostStore.Count(stateTable)
+		}
 	}
 	row, failure := db.tables[at].convert(c)
 	if failure != nil {

@@ -220,6 +220,10 @@ test("a migration cannot copy a random value that the same upgrade generates", (
   old.change(({ users }) => void users.set(0, { n: 7 }));
   for (const copy of [
     (users) => ({ n: 0, id: users.get(0).id }),
+    (users) => ({ n: 0, id: users.get(0).id + Math.random() }),
+    (users) => ({ n: 0, id: parseInt(crypto.randomUUID(), 16) * users.get(0).id }),
+    (users) => ({ n: 0, id: crypto.getRandomValues(new Uint32Array(1))[0] * users.get(0).id }),
+    (users) => ({ n: 0, id: Number(users.get(0).id < 1e-9) }),
     (users) => ({ n: 0, id: [...users.values()][0].id }),
     (users) => ({ n: Math.floor(Math.random() * 1e9), id: [...users.by("n", 7).values()][0].id }),
   ]) {

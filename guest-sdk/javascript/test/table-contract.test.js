@@ -44,6 +44,20 @@ test("only the host can have a row converted", () => {
   assert.match(apply(command("\0", "{}")).join(), /^3,there is no command "coracle_convert"/);
 });
 
+test("a conversion reports the fields of the state that it reads", () => {
+  const [store, reported] = [new MemoryStore(), []];
+  store.count = (name) => void reported.push(Buffer.from(name).toString()) || 0n;
+  const shop = (machine) => ({
+    t: new Table(Boolean, N, { version: 2, migrate: () => ({ n: machine.fee + (machine.later ?? 0) }) }),
+    fee: 3,
+    calls: 0,
+  });
+  const { fire } = wired(shop, store);
+  reported.length = 0;
+  assert.deepEqual(fire(Buffer.from(command("\0", "{}"), "latin1"), "latin1")[0], converted('{"n":3}'));
+  assert.deepEqual(reported, [".state.fee", ".state.later"]);
+});
+
 test("only a rollback drops unknown fields, at any depth", () => {
   class Item {
     n = 0;

@@ -161,7 +161,8 @@ export class Rows {
       const lookups = layout === this.layout ? undefined : this.store.call?.lookups;
       const known = lookups?.get(`${this.name} ${key}`);
       if (known) return this.#decode(key, this.version, toBytes(known.text), false);
-      const decoded = this.#decode(key, this.layouts[layout].version, value, false);
+      const decode = () => this.#decode(key, this.layouts[layout].version, value, false);
+      const decoded = this.store.call?.draws?.lookUp(decode) ?? decode();
       lookups?.set(`${this.name} ${key}`, { table: this.name, key, text: decoded.text });
       return decoded;
     } catch (cause) {

@@ -2,6 +2,7 @@
 
 import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 
+/** @import { Draws } from "./draws.js" */
 /** @import { Lookups } from "./lookups.js" */
 
 /**
@@ -31,7 +32,7 @@ import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
  * @property {string | null} last
  */
 
-/** @typedef {{ canWrite: boolean, tracksRows: boolean, lookups?: Lookups }} Call */
+/** @typedef {{ canWrite: boolean, tracksRows: boolean, lookups?: Lookups, draws?: Draws }} Call */
 
 /** @typedef {{ key: string, layout: number, value: Uint8Array }} Stored */
 

@@ -9,6 +9,7 @@ import { declaredTables, fieldsOf, fieldsWithoutSettings } from "./declared.js";
 import { TableRefusal } from "./keys.js";
 import { convertChecked } from "./lookups.js";
 import { messageOf } from "./rows.js";
+import { StateReads } from "./state-reads.js";
 import { Packed, Store, sized } from "./store.js";
 import { typed } from "./values.js";
 import { unwatchAll } from "./watches.js";
@@ -33,6 +34,10 @@ export class Tables {
    * @type {[Rows, unknown][] | undefined}
    */
   #maps;
+  /** @type {StateReads | undefined} */
+  #stateReads;
+  /** @type {Root | undefined} */
+  #root;
 
   /** @param {Imports} imports */
   constructor(imports) {
@@ -50,6 +55,7 @@ export class Tables {
 
   /** Finds the tables of a new machine. Throws a StateError if a declaration is invalid. @param {Root} root */
   attach(root) {
+    [this.#root, this.#stateReads] = [root, undefined];
     ({ all: this.all, dropped: this.dropped } = declaredTables(fieldsOf(root), root.layout, root.classes, this.store));
     for (const rows of this.all) this.#bind(root, rows);
   }
@@ -77,8 +83,8 @@ export class Tables {
    * @param {boolean} dropsUnknown
    */
   convert(rows, key, version, value, dropsUnknown) {
-    return convertChecked((lookups) => {
-      this.store.call = { canWrite: false, tracksRows: true, lookups };
+    return convertChecked((lookups, draws) => {
+      this.store.call = { canWrite: false, tracksRows: true, lookups, draws };
       try {
         const converted = rows.convert(key, version, value, dropsUnknown);
         // This fails if the migration has changed another row.
@@ -101,8 +107,10 @@ export class Tables {
       const dropsUnknown = (packed.all[packed.at++] & DROP_UNKNOWN_FIELDS) !== 0;
       const [version, table, key] = [packed.number(), toText(packed.bytes()), toLetters(packed.bytes())];
       const rows = this.all.find(({ name }) => name === table);
-      if (!rows) throw new TypeError(`the machine has no table ${table}`);
-      const { value, entries } = this.convert(rows, key, version, packed.bytes(), dropsUnknown);
+      if (!rows || !this.#root) throw new TypeError(`the machine has no table ${table}`);
+      const reads = (this.#stateReads ??= new StateReads(this.#root, this.store));
+      if (rows.migrate && version < rows.version) reads.beforeMigration(rows.migrate);
+      const { value, entries } = reads.watch(() => this.convert(rows, key, version, packed.bytes(), dropsUnknown));
       return { isRefused: false, result: [key, toLetters(value), ...entries].map(sized).join("") };
     } catch (error) {
       return { isRefused: true, result: toLetters(messageOf(error)) };

@@ -17,10 +17,12 @@ from ..table_fields import databases
 from ..tables import Table
 from .conversion import Conversion, answer_request
 from .declaration import declaration_of
+from .draws import Draws
 from .held import Kept
 from .lookups import Lookups, convert_checked
 from .rows import Rows
 from .shapes import Shape
+from .state_reads import StateReads
 from .store import NUMBER, Store
 from .transaction import Transaction
 
@@ -42,6 +44,7 @@ class Database(Transaction):
         self.rows = {shape.name: Rows(self, shape) for shape in shapes}
         self.tables: dict[str, Table[Any, Any]] = {name: Table(rows) for name, rows in self.rows.items()}
         self.state: object = None
+        self.state_reads: StateReads | None = None
         self.kept = Kept()
         self.can_read_pages = False
 
@@ -52,17 +55,18 @@ class Database(Transaction):
         # The host discards this instance, so an event, timer or message of a migration would be lost.
         effects, running.effects = running.effects, None
         try:
-            return answer_request(self.rows, request, self.run_conversion)
+            self.state_reads = self.state_reads or StateReads(self.state, self.store)
+            return self.state_reads.watch(lambda: answer_request(self.rows, request, self.run_conversion))
         finally:
             running.effects = effects
 
     def run_conversion(self, conversion: Conversion) -> list[bytes]:
-        def run_with(lookups: Lookups) -> list[bytes]:
-            self.lookups = lookups
+        def run_with(lookups: Lookups, draws: Draws) -> list[bytes]:
+            self.lookups, self.draws = lookups, draws
             try:
                 return self.run(conversion, may_write=False)
             finally:
-                self.lookups = None
+                self.lookups = self.draws = None
 
         return convert_checked(run_with)
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from json import loads
 
 from ..plugin import Refused
+from .draws import Draws
 from .shapes import Shape
 
 # The encoded rows that a call has converted, by table and key.
@@ -15,32 +16,54 @@ Lookups = dict[tuple[Shape, bytes], bytes]
 
 # How often both results must repeat. A migration's own random value does that with a probability of at most 2^-64.
 CONFIRMATIONS = 32
+# The lowest and highest random bytes reveal a copy that rarely differs, such as a flag for 1 % of the rows.
+BIASES = (0, 255)
 
 
-def convert_checked(convert: Callable[[Lookups], list[bytes]]) -> list[bytes]:
+def convert_checked(convert: Callable[[Lookups, Draws], list[bytes]]) -> list[bytes]:
     """Converts a row, and raises `Refused` if the result depends on the random values of other rows.
 
-    `convert` uses the rows in its argument, and adds the other rows that it looks up.
+    `convert` uses the rows in its first argument, and adds the other rows that it looks up.
     """
+    draws = Draws()
+
+    def run(lookups: Lookups, bias: int | None = None) -> list[bytes]:
+        return draws.run(lambda: convert(lookups, draws), bias)
+
     first: Lookups = {}
-    result = convert(first)
+    result = run(first)
     if not first:
         return result
-    second: Lookups = {}
-    repeated = convert(second)
+    for bias in (None, *BIASES) if draws.has_lookup_drawn else (None,):
+        second: Lookups = {}
+        try:
+            repeated = run(second, bias)
+        except Refused:
+            # Correct code may fail on numbers that practically never occur.
+            if bias is None:
+                raise
+        else:
+            refuse_copies(run, first, second, (result[0], repeated[0]))
+    return result
+
+
+def refuse_copies(
+    convert: Callable[[Lookups], list[bytes]], first: Lookups, second: Lookups, results: tuple[bytes, bytes]
+) -> None:
+    """Raises `Refused` if two results differ because of their lookups."""
     random_rows = [row for row, value in first.items() if second.get(row, value) != value]
     if not random_rows:
-        return result
+        return
 
-    # A copied value changes with the lookups and with nothing else, unlike a value that this migration draws itself.
-    with_first, with_second = values_by_path(result[0]), values_by_path(repeated[0])
+    # A copied value changes with the lookups and with nothing else, unlike a value from a generator of the author.
+    with_first, with_second = map(values_by_path, results)
     paths = [path for path in with_first | with_second if with_first.get(path) != with_second.get(path)]
     for lookups, expected in [(first, with_first), (second, with_second)] * CONFIRMATIONS:
         if paths:
             found = values_by_path(convert(lookups)[0])
             paths = [path for path in paths if found.get(path) == expected.get(path)]
     if not paths:
-        return result
+        return
     shape, key = random_rows[0]
     raise Refused(
         f"{paths[0]} depends on a random value of {shape.name}[{shape.keys.shown(key)}] that is not stored yet: "

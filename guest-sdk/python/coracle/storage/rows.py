@@ -59,6 +59,8 @@ class Rows:
         # from a rollback to an older row type, so they are dropped.
         drops_unknown = layout != self.layout and version == self.shape.version
         try:
+            if draws := self.database.draws:
+                return draws.look_up(lambda: self.shape.decode(value, version, drops_unknown))
             return self.shape.decode(value, version, drops_unknown)
         except Unreadable as error:
             raise Unreadable(f"{self.title(key)} cannot be read ({error})") from error.__cause__

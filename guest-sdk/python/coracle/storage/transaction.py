@@ -3,6 +3,7 @@
 from collections import defaultdict
 from typing import Any
 
+from .draws import Draws
 from .held import Parts
 from .lookups import Lookups
 from .store import Store
@@ -19,6 +20,7 @@ class Transaction:
         self.is_untracked = False
         # None unless the call converts a row for an upgrade.
         self.lookups: Lookups | None = None
+        self.draws: Draws | None = None
         # The rows that an untracked query has read, by table and key, so that a key always gives the same object.
         self.loaded: defaultdict[object, dict[str, Any]] = defaultdict(dict)
 
