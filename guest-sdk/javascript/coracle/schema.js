@@ -101,14 +101,56 @@ function tryConvert(convert, bare) {
   }
 }
 
+/** The names in zod of the valibot types that are named differently. @type {Record<string, string>} */
+const ZOD_TYPES = { instance: "custom", variant: "union", intersect: "intersection" };
+
+/** Returns the structure of a zod or valibot schema in zod's form, or undefined. @type {(schema: any) => any} */
+function structureOf(schema) {
+  if (schema?._zod || schema?.["~standard"]?.vendor !== "valibot") return schema?._zod;
+  const { type, item: element, items, rest, key: keyType, value: valueType, entries: shape, options } = schema;
+  const parts = { element, items, rest, catchall: rest, keyType, valueType, shape, options, values: [schema.literal] };
+  return {
+    def: { ...parts, type: shape ? "object" : items ? "tuple" : (ZOD_TYPES[type] ?? type) },
+    bag: { Class: schema.class },
+    // A lazy schema that inspects its input has no fixed structure.
+    innerType: schema.getter?.length === 0 ? schema.getter() : schema.wrapped,
+  };
+}
+
+/** The maximum number of parts to search for a fallback. A lazy schema can have infinitely many. */
+const MAX_PARTS = 256;
+
+/** @type {WeakMap<object, boolean>} */
+const fallbackCache = new WeakMap();
+
+/** Returns whether a part of a schema may replace an invalid value without reporting it. @param {object} root */
+function mayHaveFallback(root) {
+  if (!fallbackCache.has(root)) fallbackCache.set(root, searchForFallback(root));
+  return fallbackCache.get(root);
+}
+
+/** @param {object} root */
+function searchForFallback(root) {
+  const schemas = new Set([root]);
+  for (const schema of schemas) {
+    const { def, innerType } = structureOf(schema) ?? {};
+    if (!def) continue;
+    if (def.type === "catch" || "fallback" in schema || schemas.size > MAX_PARTS) return true;
+    const { element, items, rest, catchall, keyType, valueType, options, left, right } = def;
+    const parts = [element, items, rest, catchall, keyType, valueType, options, left, right, def.in, def.innerType];
+    for (const part of [...parts, innerType, Object.values(def.shape ?? {})].flat()) if (part) schemas.add(part);
+  }
+  return false;
+}
+
 /**
- * Returns a copy of a value, converted to the types that a zod schema expects. The schema is walked directly, because
+ * Returns a copy of a value, converted to the types that a schema expects. The schema is walked directly, because
  * zod's issues do not identify a map's key, a set's item or a union's alternative.
  * @type {(schema: any, bare: any) => unknown}
  */
-function forZod(schema, bare) {
-  if (!schema?._zod) return bare;
-  const { def, bag, innerType } = schema._zod;
+function adapt(schema, bare) {
+  const { def, bag, innerType } = structureOf(schema) ?? {};
+  if (!def) return bare;
   switch (def.type) {
     case "date":
       return def.coerce ? bare : tryConvert(dateArgument, bare);
@@ -121,51 +163,50 @@ function forZod(schema, bare) {
     case "array":
     case "tuple":
       return Array.isArray(bare)
-        ? bare.map((item, at) => forZod(def.element ?? def.items[at] ?? def.rest, item))
+        ? bare.map((item, at) => adapt(def.element ?? def.items[at] ?? def.rest, item))
         : bare;
     case "set":
-      return Array.isArray(bare) ? new Set(bare.map((item) => forZod(def.valueType, item))) : bare;
+      return Array.isArray(bare) ? new Set(bare.map((item) => adapt(def.valueType, item))) : bare;
     case "map":
-      return mapForZod(def, bare);
+      return adaptMap(def, bare);
     case "object":
     case "record":
       if (!isPlain(bare)) return bare;
       return Object.fromEntries(
-        Object.entries(bare).map(([key, item]) => [key, forZod(def.valueType ?? def.shape[key] ?? def.catchall, item)]),
+        Object.entries(bare).map(([key, item]) => [key, adapt(def.valueType ?? def.shape[key] ?? def.catchall, item)]),
       );
     case "union":
-      return alternativeForZod(schema, bare);
+      return adaptToUnion(schema, bare);
     case "intersection":
-      return forZod(def.right, forZod(def.left, bare));
-    case "catch":
-      // A `catch` schema never reports issues, so its input must not change just because another field has issues.
+      for (const part of def.options ?? [def.left, def.right]) bare = adapt(part, bare);
       return bare;
     default:
-      return forZod(def.in ?? def.innerType ?? innerType, bare);
+      return adapt(def.in ?? def.innerType ?? innerType, bare);
   }
 }
 
 /** @type {(def: { keyType: unknown, valueType: unknown }, bare: any) => unknown} */
-function mapForZod({ keyType, valueType }, bare) {
+function adaptMap({ keyType, valueType }, bare) {
   /** @type {(text: string) => unknown} Numeric keys arrive as strings in a JSON object. */
-  const keyOf = (text) => (validate(keyType, forZod(keyType, text)).issues ? tryConvert(parseExact, text) : text);
+  const keyOf = (text) => (validate(keyType, adapt(keyType, text)).issues ? tryConvert(parseExact, text) : text);
   const pairs = isPlain(bare) ? Object.entries(bare).map(([key, item]) => [keyOf(key), item]) : bare;
   if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2)) return bare;
-  return new Map(pairs.map(([key, item]) => [forZod(keyType, key), forZod(valueType, item)]));
+  return new Map(pairs.map(([key, item]) => [adapt(keyType, key), adapt(valueType, item)]));
 }
 
 /** @type {(union: any, bare: any) => unknown} */
-function alternativeForZod(union, bare) {
-  const { options, discriminator: name } = union._zod.def;
+function adaptToUnion(union, bare) {
+  const { options, discriminator: name } = structureOf(union).def;
   if (name) {
-    return forZod(
+    return adapt(
       options.find((/** @type {any} */ option) => option._zod.propValues?.[name]?.has(bare?.[name])),
       bare,
     );
   }
-  if (!validate(union, bare).issues) return bare;
+  const accepting = options.find((/** @type {object} */ option) => !validate(option, bare).issues);
+  if (accepting) return mayHaveFallback(accepting) ? adapt(accepting, bare) : bare;
   for (const option of options) {
-    const value = forZod(option, bare);
+    const value = adapt(option, bare);
     if (!validate(option, value).issues) return value;
   }
   return bare;
@@ -181,9 +222,10 @@ export const takesAbsence = (schema) => !validate(schema, undefined).issues;
  * @param {boolean} isOpen The author allows unknown fields.
  */
 export function validated(schema, bare, isOpen) {
-  const given = { value: bare };
-  let result = validate(schema, bare);
-  if (result.issues && schema._zod) result = validate(schema, (given.value = forZod(schema, bare)));
+  // A fallback would hide the issues that otherwise trigger a conversion.
+  const given = { value: mayHaveFallback(schema) ? adapt(schema, bare) : bare };
+  let result = validate(schema, given.value);
+  if (result.issues && schema._zod) result = validate(schema, (given.value = adapt(schema, bare)));
   for (
     let round = 0;
     result.issues && round < MAX_ROUNDS && convertForIssues(given, result.issues, ["value"]);

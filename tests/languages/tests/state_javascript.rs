@@ -52,6 +52,21 @@ fn the_sdk_passes_its_own_tests() {
 }
 
 #[test]
+fn a_fallback_of_a_schema_replaces_only_invalid_arguments() {
+    if let Some(project) = Project::new("fallbacks", "javascript", "counter") {
+        fill(&project, "fallbacks", &["zod@4", "valibot@1"]);
+        let test = project.folder().join("fallbacks.test.js");
+        succeed(
+            Command::new("node")
+                .arg("--test")
+                .arg(test)
+                .output()
+                .expect("Node.js runs"),
+        );
+    }
+}
+
+#[test]
 fn random_states_go_through_a_backup_and_an_upgrade() {
     let Some(project) = Project::new("rich", "javascript", "counter") else {
         return;
