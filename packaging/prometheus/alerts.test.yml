@@ -260,6 +260,14 @@ tests:
     promql_expr_test:
       - {eval_time: 0m, exp_samples: [], expr: *firing}
       - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleStateNearLimit",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleTablesNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fsm_store_used_ratio{job="bad",fsm="kv"}', values: 0.8x40}
+      - {series: 'coracle_fsm_store_used_ratio{job="good",fsm="kv"}', values: 0.7x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleTablesNearLimit",job="bad"}', value: 1}], expr: *firing}
   - name: CoracleCommandsAtLimit
     interval: 1m
     input_series:

@@ -165,6 +165,13 @@ groups:
         annotations:
           summary: "The state of {{ $labels.fsm }} may soon exceed {{ $labels.limit }} during an upgrade"
           runbook_url: docs/operators/alerts.md#states-near-a-limit
+      - alert: CoracleTablesNearLimit
+        expr: max by (job, fsm) (coracle_fsm_store_used_ratio) >= 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The tables of {{ $labels.fsm }} may soon reach store_bytes"
+          runbook_url: docs/operators/alerts.md#states-near-a-limit
       - alert: CoracleCommandsAtLimit
         expr: max by (job, fsm) (coracle_fsm_commands_at_limit_ratio and on (job, instance, fsm) coracle_raft_is_leader == 1) > 0.5
         for: 5m
