@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -65,7 +64,7 @@ func Connect(options Options) (*Client, error) {
 	c := &Client{settings: found, nodes: newNodes(found.endpoints)}
 	c.lifetime, c.end = context.WithCancel(context.Background())
 	c.transport = &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		DialContext:         dial,
 		TLSClientConfig:     &tls.Config{RootCAs: found.roots, MinVersion: tls.VersionTLS13},
 		TLSHandshakeTimeout: connectTimeout,
 		MaxIdleConnsPerHost: maxIdle,

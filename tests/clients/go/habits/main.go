@@ -297,4 +297,5 @@ func main() {
 	forwarded()
 	abandoned()
 	unanswered()
+	slowLookup()
 }
