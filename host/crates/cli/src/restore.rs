@@ -9,6 +9,7 @@ mod new_cluster;
 pub(crate) mod operation;
 mod plan;
 mod running;
+pub(crate) mod single;
 mod stepwise;
 mod tenant_identity;
 mod trial;

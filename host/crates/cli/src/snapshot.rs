@@ -280,13 +280,14 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
     let client = global.client()?;
     let image = inspect(file)?;
     image.note_other_name(fsm);
+    let group = client.get_fsm(fsm).await?.group;
     upload_file(&client, file, &image).await?;
     let wanted = Restore {
         image: image.digest,
         fresh: false,
     };
-    let label = format!("restoring {fsm}");
-    let restored = progress::during(&label, client.restore_sized(fsm, wanted, image.bytes)).await?;
+    let restored =
+        super::restore::single::restore(&client, (fsm, group), wanted, image.bytes).await??;
     super::restore::links::warn_about_held_links(&client, fsm).await;
     if restored.index <= image.index {
         console::message(&format!(

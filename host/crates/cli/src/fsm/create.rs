@@ -13,6 +13,7 @@ use crate::failure::Exit;
 use crate::restore::awaiting;
 use crate::restore::links::warn_about_held_links;
 use crate::restore::operation::{self, Attempt};
+use crate::restore::single;
 use crate::snapshot::SnapshotMetadata;
 use crate::{Failure, console, progress, snapshot};
 
@@ -248,8 +249,8 @@ impl Create {
             image: image.digest,
             fresh: true,
         };
-        let restored = client.restore_sized(name, restore, image.bytes);
-        if let Err(error) = progress::during(&format!("restoring {name}"), restored).await {
+        let restored = single::restore(client, (name, created.info.group), restore, image.bytes);
+        if let Err(error) = restored.await? {
             return Err(clean_up(client, (name, target), file, error).await);
         }
         created

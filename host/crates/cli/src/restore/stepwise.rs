@@ -9,9 +9,9 @@ use coracle_node::backup::saved::Saved;
 
 use super::awaiting::{self, is_awaiting};
 use super::plan::{Job, Step, creation_request};
-use super::trial;
 use super::upload::Uploads;
-use crate::{Exit, Failure, console, progress};
+use super::{single, trial};
+use crate::{Failure, console};
 
 /// Restores the fsms of a cut, whose states are all uploaded. `reason` explains why an atomic restore is impossible.
 pub(super) async fn restore(
@@ -72,13 +72,13 @@ async fn restore_one(
     saved: &Saved,
     image: DigestHex,
 ) -> Result<u64, Failure> {
-    if job.result == Step::Created {
-        create(job, client, saved).await?;
-    }
-    check_not_recreated(job, client).await?;
+    let group = match &job.existing {
+        Some(planned) => planned.group,
+        None => create(job, client, saved).await?,
+    };
     let fresh = job.result != Step::Replaced;
-    let restored = client.restore_sized(job.fsm, Restore { image, fresh }, job.saved.chunks.bytes);
-    match progress::during(&format!("restoring {}", job.fsm), restored).await {
+    let (restore, bytes) = (Restore { image, fresh }, job.saved.chunks.bytes);
+    match single::restore(client, (job.fsm, group), restore, bytes).await? {
         Ok(restored) => Ok(restored.index),
         Err(error)
             if fresh && matches!(error.code(), Some(Code::RestoreFailed | Code::InitFailed)) =>
@@ -89,25 +89,9 @@ async fn restore_one(
     }
 }
 
-/// Fails if the name has passed to another fsm since the plan, possibly of another tenant. The uploads can take hours,
-/// and the request for a single restore identifies its fsm only by name.
-async fn check_not_recreated(job: &Job<'_>, client: &Client) -> Result<(), Failure> {
-    let name = job.fsm;
-    if let Some(planned) = &job.existing
-        && client.get_fsm(name).await?.group != planned.group
-    {
-        let message = format!(
-            "{name} was removed during the restore: the name now belongs to a different fsm"
-        );
-        return Err(
-            Failure::new(Exit::Conflict, message).hint(&format!("see `coracle fsm show {name}`"))
-        );
-    }
-    Ok(())
-}
-
 /// Creates an fsm that waits for its restore, or an fsm that serves immediately if the cluster cannot do that.
-async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Failure> {
+/// Returns its group id.
+async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<u64, Failure> {
     let (name, fsm) = (job.fsm, job.saved);
     let (spec, index) = (
         creation_request(fsm),
@@ -115,18 +99,19 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
     );
     let replicas = saved.replicas(job.saved_as);
     if replicas.is_some()
-        && awaiting::create(client, name, &spec, index, replicas)
-            .await?
-            .is_ok()
+        && let Ok(created) = awaiting::create(client, name, &spec, index, replicas).await?
     {
-        return Ok(());
+        return Ok(created.group);
     }
     // The cluster may not support the replica count. Restoring the state matters more, so continue without it.
-    let waiting = awaiting::create(client, name, &spec, index, None).await?;
-    if let Err(warning) = &waiting {
-        client.create_fsm_above(name, &spec, index).await?;
-        console::message(warning);
-    }
+    let created = match awaiting::create(client, name, &spec, index, None).await? {
+        Ok(created) => created,
+        Err(warning) => {
+            let created = client.create_fsm_above(name, &spec, index).await?;
+            console::message(&warning);
+            created
+        }
+    };
     if let Some(count) = replicas
         && let Err(error) = client.set_replicas(name, count).await
     {
@@ -134,7 +119,7 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
             "warning: cannot set the number of replicas of {name} to {count}: {error}; see `coracle fsm place`"
         ));
     }
-    Ok(())
+    Ok(created.group)
 }
 
 /// Removes the fsm that a failed restore created, unless that could lose data. Returns the failure to report.

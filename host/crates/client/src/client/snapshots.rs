@@ -235,6 +235,25 @@ impl Client {
         self.send(&call).await?.json()
     }
 
+    /// Like [`restore_sized`](Self::restore_sized), but only if the fsm still has the [group id](FsmInfo::group)
+    /// `group`, and so was not removed and created again.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `Conflict` if the group differs, and `BadRequest` from a node of an earlier release.
+    pub async fn restore_group(
+        &self,
+        fsm: &str,
+        group: u64,
+        restore: Restore,
+        bytes: u64,
+    ) -> Result<Restored, ClientError> {
+        let mut call = self.sized(Method::POST, fsm_path(fsm, "/restore")?, bytes);
+        let Restore { image, fresh } = restore;
+        call.set_json(&serde_json::json!({ "image": image, "fresh": fresh, "group": group }))?;
+        self.send(&call).await?.json()
+    }
+
     /// Removes an fsm that was [created for a restore](Self::create_fsm_for_restore) and has not been restored yet.
     ///
     /// # Errors

@@ -97,6 +97,18 @@ pub trait SnapshotService: Send + Sync {
         self.restore(fsm, restore, deadline)
     }
 
+    /// Like [`restore_by`](Self::restore_by), but fails unless the fsm has the group id `group`.
+    fn restore_group(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        group: u64,
+        restore: Restore,
+        deadline: Instant,
+    ) -> Future<Restored> {
+        not_served()
+    }
+
     /// Removes an fsm, unless it has a state.
     fn cancel_restore(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Removed> {
         not_served()

@@ -365,7 +365,9 @@ impl SnapshotService for Services {
             = restores.add_to_upload(caller, image, offset, part);
         fn finish_image(caller: Caller, image: DigestHex) -> UploadReceived = restores.finish_upload(caller, image);
         fn restore_by(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
-            = restore_requests.restore(&caller, fsm, restore, deadline);
+            = restore_requests.restore(&caller, fsm, None, restore, deadline);
+        fn restore_group(caller: Caller, fsm: String, group: u64, restore: Restore, deadline: Instant) -> Restored
+            = restore_requests.restore(&caller, fsm, Some(group), restore, deadline);
         fn cancel_restore(fsm: String, deadline: Instant) -> Removed = cancellations.cancel(fsm, deadline);
         fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
             = snapshots.list(fsm, deadline);

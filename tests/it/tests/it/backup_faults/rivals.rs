@@ -16,6 +16,8 @@ use crate::probe::{Answer, http, send};
 /// How long a restore may take to fail.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(60);
 
+const BEFORE_RESTORE: &str = "before POST /v1/fsms/diary/restore";
+
 /// Three nodes with the notebooks, and the state of one in `file`.
 fn with_a_file() -> Cluster {
     let cluster = Cluster::start(3);
@@ -101,36 +103,58 @@ fn a_restore_without_operations_does_not_overwrite_a_recreated_fsm() {
     let mut cluster = Cluster::start_as_upgraded();
     add_notebooks(&cluster);
     ok(&cluster, "backup saved");
+    ok(&cluster, "snapshot save diary file");
     cluster.stop(3);
     cluster.wait_for_leader();
+    for step in ["after POST /v1/operations", BEFORE_RESTORE] {
+        recreate_during(&cluster, "restore saved --fsm diary --replace", step);
+    }
+    recreate_during(&cluster, "snapshot restore diary file", BEFORE_RESTORE);
+    for line in [
+        "restore saved --fsm diary",
+        "fsm create diary --from-snapshot file",
+    ] {
+        ok(&cluster, "fsm remove diary");
+        recreate_during(&cluster, line, BEFORE_RESTORE);
+    }
+}
+
+#[test]
+fn a_snapshot_restore_does_not_overwrite_a_recreated_fsm() {
+    recreate_during(
+        &with_a_file(),
+        "snapshot restore diary file",
+        BEFORE_RESTORE,
+    );
+}
+
+/// Recreates `diary` while a restore is paused at a request, and checks that the restore leaves the new fsm alone.
+fn recreate_during(cluster: &Cluster, line: &str, paused_at: &'static str) {
     let relay = Relay::to(cluster.http(1));
     let ((arrive, arrived), (resume, resumed)) = (channel(), channel::<()>());
     let resumed = Mutex::new(resumed);
     relay.rule(move |step| {
-        if step == "after POST /v1/operations" {
+        if step == paused_at {
             arrive.send(()).unwrap();
             let _ended = resumed.lock().unwrap().recv();
         }
         true
     });
-    let line = format!(
-        "restore saved --fsm diary --replace --endpoint {}",
-        relay.url()
-    );
+    let line = format!("{line} --endpoint {}", relay.url());
 
     let message = thread::scope(|scope| {
-        let restore = scope.spawn(|| by(&cluster, TOKEN, &line, 6));
+        let restore = scope.spawn(|| by(cluster, TOKEN, &line, 6));
         let resume = resume;
         arrived.recv_timeout(FAILURE_TIMEOUT).unwrap();
-        ok(&cluster, "fsm remove diary");
-        ok(&cluster, "fsm create diary notebook");
-        super::note(&cluster, "kayak");
+        ok(cluster, "fsm remove diary");
+        ok(cluster, "fsm create diary notebook");
+        super::note(cluster, "kayak");
         drop(resume);
         restore.join().unwrap()
     });
 
     has(&message, "the name now belongs to a different fsm");
-    check_note(&cluster, "diary", "kayak");
+    check_note(cluster, "diary", "kayak");
 }
 
 #[test]

@@ -330,6 +330,8 @@ struct RestoreBody {
     /// Rejects the restore if the fsm has applied any command.
     #[serde(default)]
     fresh: bool,
+    /// Rejects the restore if the fsm has another group id, which means that it was removed and created again.
+    group: Option<u64>,
 }
 
 impl TryFrom<RestoreBody> for Restore {
@@ -355,10 +357,13 @@ async fn restore(
 ) -> Result<Json<Restored>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, FILE_TIMEOUT)?;
-    let restore = request::json::<RestoreBody>(&body)?.try_into()?;
-    let restored = api
-        .service()
-        .restore_by(caller, name, restore, time.deadline());
+    let body = request::json::<RestoreBody>(&body)?;
+    let (group, restore) = (body.group, body.try_into()?);
+    let (service, deadline) = (api.service(), time.deadline());
+    let restored = match group {
+        Some(group) => service.restore_group(caller, name, group, restore, deadline),
+        None => service.restore_by(caller, name, restore, deadline),
+    };
     time.act(restored).await.map(Json)
 }
 

@@ -94,16 +94,18 @@ impl RestoreRequests {
         &self,
         caller: &Caller,
         fsm: String,
+        expected_group: Option<u64>,
         restore: Restore,
         deadline: Instant,
     ) -> Result<Restored, ApiError> {
         let mut target = FsmToRestore::new(&fsm, restore.image);
-        target.fresh = restore.fresh;
+        (target.group, target.fresh) = (expected_group, restore.fresh);
         self.check_access(caller, &target, deadline).await?;
         if let Support::Lacking(_) = self.operations.enable(deadline).await? {
+            let group = self.checked_group(&target, deadline).await?;
             return self
                 .restores
-                .restore_by(caller.author(), fsm, restore, deadline)
+                .restore_by(caller.author(), fsm, group, restore, deadline)
                 .await;
         }
         let mut request = RestoreFsms::default();
@@ -269,13 +271,13 @@ impl RestoreRequests {
         Ok(self.operations.begin(new, deadline).await?)
     }
 
-    async fn existing_target(
+    /// Returns the group of an existing fsm, unless the client expects another group.
+    async fn checked_group(
         &self,
         wanted: &FsmToRestore,
-        halted: &BTreeMap<GroupId, Index>,
         deadline: Instant,
-    ) -> Result<RestoreTarget, ApiError> {
-        let (name, fresh) = (&wanted.fsm, wanted.fresh);
+    ) -> Result<GroupId, ApiError> {
+        let name = &wanted.fsm;
         let group = self.router.group_of(name, deadline).await?;
         if let Some(expected) = wanted.group.filter(|expected| *expected != group.0) {
             let detail = format!(
@@ -285,6 +287,17 @@ impl RestoreRequests {
             return Err(ApiError::new(Code::Conflict, detail)
                 .with_hint(format!("see `coracle fsm show {name}`")));
         }
+        Ok(group)
+    }
+
+    async fn existing_target(
+        &self,
+        wanted: &FsmToRestore,
+        halted: &BTreeMap<GroupId, Index>,
+        deadline: Instant,
+    ) -> Result<RestoreTarget, ApiError> {
+        let (name, fresh) = (&wanted.fsm, wanted.fresh);
+        let group = self.checked_group(wanted, deadline).await?;
         if let Some(committed) = halted.get(&group).filter(|_| !fresh) {
             // Clients use log indexes as fencing tokens, which must never repeat. The new log therefore starts at the
             // current time in microseconds, as for any fsm created from a backup.

@@ -116,10 +116,10 @@ impl Restores {
         &self,
         by: Author,
         fsm: String,
+        group: GroupId,
         restore: Restore,
         deadline: Instant,
     ) -> Result<Restored, ApiError> {
-        let group = self.router.resolve(&fsm, deadline).await?.group;
         let restore = request::Restore {
             group,
             image: Digest(restore.image.0),
