@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coracle_client::{FSM_NAME_PATTERN, NAME_PATTERN, Problem, header};
 use schemars::generate::SchemaSettings;
-use schemars::transform::RecursiveTransform;
+use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas, Transform as _};
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
@@ -54,8 +54,17 @@ pub(super) fn generator() -> SchemaGenerator {
         settings
             .transforms
             .push(Box::new(RecursiveTransform(as_a_choice)));
+        settings.transforms.push(Box::new(without_booleans));
     });
     settings.into_generator()
+}
+
+/// Rewrites boolean schemas as objects. Code generators accept `{}` as "any value", but reject `true` anywhere except
+/// in `additionalProperties`.
+fn without_booleans(schema: &mut Schema) {
+    let mut replace = ReplaceBoolSchemas::default();
+    replace.skip_additional_properties = true;
+    replace.transform(schema);
 }
 
 /// Rewrites a `oneOf` of string constants as an `enum`. `schemars` emits the former for documented variants, and code
@@ -121,8 +130,7 @@ fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
         Content::Nothing => json!({}),
         Content::Json(schema_fn) | Content::OptionalJson(schema_fn) => {
             let mut schema = schema_fn(schemas);
-            // Code generators accept `{}` as "any value", but reject `true`.
-            schema.ensure_object();
+            without_booleans(&mut schema);
             json!({ "application/json": { "schema": schema } })
         }
         Content::Commands => {

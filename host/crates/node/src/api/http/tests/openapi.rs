@@ -67,3 +67,35 @@ async fn program_generators_understand_bodies_and_choices() {
     let words = state["enum"].as_array().expect("a choice");
     assert!(words.contains(&Value::from("running")), "{words:?}");
 }
+
+#[tokio::test]
+async fn no_schema_is_a_boolean_that_code_generators_reject() {
+    let described = described().await;
+    let keywords = [
+        "additionalProperties",
+        "const",
+        "default",
+        "deprecated",
+        "required",
+        "uniqueItems",
+    ];
+    let mut pending = vec![(String::new(), &described)];
+    while let Some((path, value)) = pending.pop() {
+        match value {
+            Value::Object(members) => pending.extend(
+                members
+                    .iter()
+                    .map(|(key, member)| (format!("{path}/{key}"), member)),
+            ),
+            Value::Array(items) => pending.extend(items.iter().map(|item| (path.clone(), item))),
+            Value::Bool(_) => {
+                let (parent, key) = path.rsplit_once('/').expect("a member");
+                assert!(
+                    keywords.contains(&key) && !parent.ends_with("/properties"),
+                    "{path}"
+                );
+            }
+            _ => {}
+        }
+    }
+}
