@@ -200,6 +200,18 @@ class Sends(unittest.TestCase):
         self.bank.advance(0)
         self.assertEqual((self.bank.timers, len(sent(self.bank))), ([], 1))
 
+    def test_a_message_waits_for_a_full_queue_unless_the_links_form_a_cycle(self) -> None:
+        chain = Network(bank=self.bank, other=self.other)
+        chain.link("bank", "savings", "other")
+        set_queue_full(self.other, "savings")
+        self.bank.echo()
+        self.assertEqual((chain.deliver(), len(sent(self.bank))), (0, 1))
+        self.assertEqual((joined(self.bank, self.other).deliver(), len(sent(self.other))), (1, 0))
+        self.bank.echo()
+        chain.deliver()
+        set_queue_full(self.other, "savings", False)
+        self.assertEqual((chain.deliver(), len(sent(self.other))), (1, 1))
+
     def test_a_circle_ends_at_the_limit(self) -> None:
         self.bank.echo()
         self.assertRaisesRegex(RuntimeError, "after 9 messages", joined(self.bank, self.other).deliver, 9)

@@ -127,7 +127,8 @@ export class Network<Name extends string = string> {
   link(sender: Name, link: string, receiver: Name): void;
   /**
    * Delivers messages and answers until the linked queues are empty, and returns the number of messages. Throws if a
-   * callback throws, or if there are more than `limit` messages (10,000 by default).
+   * callback throws, or if there are more than `limit` messages (10,000 by default). A message that waits for a full
+   * queue stays queued.
    */
   deliver(limit?: number): number | Promise<number>;
 }

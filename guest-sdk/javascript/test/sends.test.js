@@ -63,6 +63,20 @@ function joined(bank, other = new Harness(Bank)) {
 
 const ask = (bank, id, method = "deposit") => bank.post({ given: ["savings", method, { id, amount: 1 }, { then: "note" }] });
 
+test("a message waits for a full queue unless the links form a cycle", () => {
+  const [bank, other] = [new Harness(Bank), new Harness(Bank)];
+  const chain = new Network({ bank, other });
+  chain.link("bank", "savings", "other");
+  setQueueFull(other, "savings");
+  bank.echo();
+  assert.deepEqual([chain.deliver(), sent(bank).length], [0, 1]);
+  assert.deepEqual([joined(bank, other).deliver(), sent(other).length], [1, 0]);
+  bank.echo();
+  chain.deliver();
+  setQueueFull(other, "savings", false);
+  assert.deepEqual([chain.deliver(), sent(other).length], [1, 1]);
+});
+
 test("a full queue undoes commands and holds timers", () => {
   const bank = new Harness(Bank);
   setQueueFull(bank, "savings");

@@ -223,3 +223,17 @@ func TestAFullQueueUndoesCommandsAndHoldsTimers(t *testing.T) {
 	bank.Advance(0)
 	shows(t, "[0 1]", len(bank.Timers()), len(Sent(bank)))
 }
+
+func TestAMessageWaitsForAFullQueueUnlessTheLinksFormACycle(t *testing.T) {
+	bank, other, cycle := twoBranches(t)
+	chain := NewNetwork(t, map[string]*Harness{"bank": bank, "other": other})
+	chain.Link("bank", "savings", "other")
+	SetQueueFull(other, "savings", true)
+	bank.MustCall("echo", nil)
+	shows(t, "[0 1]", chain.Deliver(), len(Sent(bank)))
+	shows(t, "[1 0]", cycle.Deliver(), len(Sent(other)))
+	bank.MustCall("echo", nil)
+	chain.Deliver()
+	SetQueueFull(other, "savings", false)
+	shows(t, "[1 1]", chain.Deliver(), len(Sent(other)))
+}

@@ -7,6 +7,7 @@ import (
 	"machine/coracle"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -45,7 +46,7 @@ func (n *Network) Link(sender, link, receiver string) {
 }
 
 // Deliver delivers messages and answers until all links are empty, and returns the number of messages. It fails the
-// test if a callback returns an error or Limit is exceeded.
+// test if a callback returns an error or Limit is exceeded. A message that waits for a full queue stays queued.
 func (n *Network) Deliver() int {
 	n.t.Helper()
 	count, err := n.TryDeliver()
@@ -69,14 +70,31 @@ func (n *Network) TryDeliver() (count int, err error) {
 				return count, fmt.Errorf("%s still sends on %s after %d messages; "+
 					"break the message loop, or raise Limit", r.sender, r.link, count)
 			}
+			answer := n.machines[r.receiver].receive(sender.outbox[at].command, "fsm:"+r.sender)
+			link, isFull := strings.CutPrefix(answer.Reason, "not yet: coracle/links/")
+			if isFull && !n.isOnCycle(r.receiver, link) {
+				continue
+			}
 			count++
-			if err := Answer(sender, r.link,
-				n.machines[r.receiver].receive(sender.outbox[at].command, "fsm:"+r.sender)); err != nil {
+			if err := Answer(sender, r.link, answer); err != nil {
 				return count, err
 			}
 		}
 	}
 	return count, nil
+}
+
+// isOnCycle reports whether a link leads back to its sender, so that waiting for its queue could deadlock.
+func (n *Network) isOnCycle(sender, link string) bool {
+	reached := map[string]bool{}
+	for range n.machines {
+		for _, r := range n.routes {
+			if reached[r.sender] || r.sender == sender && r.link == link {
+				reached[r.receiver] = true
+			}
+		}
+	}
+	return reached[sender]
 }
 
 func (h *Harness) receive(command, caller string) coracle.Answer {

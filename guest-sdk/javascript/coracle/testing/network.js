@@ -164,14 +164,26 @@ export class Network {
       for (const { sender, link, from, to } of this.#links.values()) {
         const message = from.outbox.queue.find((queued) => queued.link === link);
         if (!message) continue;
-        if (count++ >= limit) {
+        if (count >= limit) {
           throw new RangeError(
             `${sender} still sends on ${link} after ${limit} messages: break the loop, or pass a higher limit`,
           );
         }
-        yield* settle(from, link, yield* to.receive(message.command, `fsm:${sender}`));
+        const told = yield* to.receive(message.command, `fsm:${sender}`);
+        const full = [...to.outbox.fullLinks].find((name) => told.reason === `not yet: coracle/links/${name}`);
+        if (full && !this.#isOnCycle(to, full)) continue;
+        count++;
+        yield* settle(from, link, told);
       }
     }
     return count;
+  }
+
+  /** Returns whether a link leads back to its sender. @param {End} sender @param {string} name */
+  #isOnCycle(sender, name) {
+    const links = [...this.#links.values()];
+    const reached = new Set(links.filter(({ from, link }) => from === sender && link === name).map(({ to }) => to));
+    for (const end of reached) for (const { from, to } of links) if (from === end) reached.add(to);
+    return reached.has(sender);
   }
 }

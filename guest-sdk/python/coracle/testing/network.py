@@ -13,7 +13,7 @@ from ..plugin import Refused
 from ..signatures import COMMAND
 from ..text import FLOATS, parse
 from .harness import BadCall, Harness, Trap
-from .outbox import Message, is_answer
+from .outbox import Message, QueueFull, is_answer
 from .timers import Pending
 
 # Machines that are still sending after this many messages are assumed to be in an infinite loop.
@@ -75,7 +75,7 @@ class Network:
     def deliver(self, limit: int = MAX_DELIVERIES) -> int:
         """Delivers messages and answers until none remain, and returns the number of messages.
 
-        Propagates exceptions from callbacks as `answer` does.
+        A message that waits for a full queue stays queued. Propagates exceptions from callbacks as `answer` does.
         """
         count, before = 0, -1
         while count > before:
@@ -88,9 +88,22 @@ class Network:
                             f"{name} still sends on {link} after {limit} messages: "
                             "break the message loop, or raise `limit`"
                         )
+                    try:
+                        received = receive(self._machines[receiver], queue[0].command, f"fsm:{name}")
+                    except Wait as wait:
+                        if isinstance(wait, QueueFull) and not self._is_on_cycle(receiver, wait.link):
+                            continue
+                        received = Answer("refused", reason=f"not yet: {wait.topic}"), b"null"
                     count += 1
-                    settle(sender, link, *receive(self._machines[receiver], queue[0].command, f"fsm:{name}"))
+                    settle(sender, link, *received)
         return count
+
+    def _is_on_cycle(self, sender: str, link: str) -> bool:
+        """True if a link leads back to its sender, so that waiting for its queue could deadlock."""
+        reached = {self._links.get((sender, link))}
+        for _ in self._machines:
+            reached |= {receiver for (name, _), receiver in self._links.items() if name in reached}
+        return sender in reached
 
 
 def receive(harness: Harness[Any], command: bytes, caller: str) -> tuple[Answer, bytes]:
@@ -100,8 +113,6 @@ def receive(harness: Harness[Any], command: bytes, caller: str) -> tuple[Answer,
         return Answer("ok"), harness._apply(harness._find(name.decode(), COMMAND, COMMAND), arguments, None, caller)
     except Refused as refusal:
         failure = Answer("refused", reason=str(refusal))
-    except Wait as wait:
-        failure = Answer("refused", reason=f"not yet: {wait.topic}")
     except BadCall as error:
         failure = Answer("refused", reason=f"bad call: {error}")
     except Trap:

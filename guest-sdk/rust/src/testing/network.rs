@@ -1,6 +1,6 @@
 //! Delivers messages between the machines of several harnesses.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use super::{Failure, Harness, Machine};
@@ -67,7 +67,7 @@ impl<'a> Network<'a> {
     }
 
     /// Delivers messages and their answers until no message for a joined machine remains, and returns the number of
-    /// messages delivered. Messages to other receivers stay queued.
+    /// messages delivered. Messages to other receivers stay queued, as do those that wait for a full queue.
     ///
     /// # Errors
     /// Returns the first callback failure, after all messages are delivered. The failed callback's answer is retained.
@@ -77,15 +77,26 @@ impl<'a> Network<'a> {
     #[track_caller]
     pub fn deliver(mut self) -> Result<usize, Failure> {
         let (mut count, mut first) = (0, Ok(()));
-        while let Some((sender, receiver, message)) = self.next() {
+        let mut waiting = BTreeSet::new();
+        while let Some((sender, receiver, message)) = self.next(&waiting) {
+            let caller = format!("fsm:{}", self.machines[sender].0);
+            let called = self.machines[receiver].1.receive(caller, &message);
+            if let Err(Failure::NotYet(topic)) = &called
+                && let Some(link) = topic.strip_prefix("coracle/links/")
+                && !self.is_on_cycle(receiver, link)
+            {
+                waiting.insert((sender, message.link));
+                continue;
+            }
+            // This delivery may change what a waiting message sends.
+            waiting.clear();
             count += 1;
             assert!(
                 count <= MAX_DELIVERIES,
                 "possible message loop: `{}` is still sent after {MAX_DELIVERIES} messages",
                 message.method
             );
-            let caller = format!("fsm:{}", self.machines[sender].0);
-            let answer = self.machines[receiver].1.receive(caller, &message);
+            let answer = Answer::of_call(called);
             first = first.and(self.machines[sender].1.settle(&message, answer));
         }
         first.map(|()| count)
@@ -95,13 +106,44 @@ impl<'a> Network<'a> {
         self.machines.iter().position(|entry| entry.0 == name)
     }
 
-    fn next(&self) -> Option<(usize, usize, Message)> {
+    fn receiver(&self, sender: usize, link: &str) -> Option<usize> {
+        self.find(
+            self.links
+                .get(&(self.machines[sender].0, link))
+                .unwrap_or(&link),
+        )
+    }
+
+    /// Whether a link leads back to its sender. A link exists if it is declared or has a queued message.
+    fn is_on_cycle(&self, sender: usize, link: &str) -> bool {
+        let (mut reached, mut unvisited) =
+            (BTreeSet::new(), Vec::from_iter(self.receiver(sender, link)));
+        while let Some(at) = unvisited.pop() {
+            if reached.insert(at) {
+                let (name, machine) = &self.machines[at];
+                let declared = self
+                    .links
+                    .keys()
+                    .filter(|key| key.0 == *name)
+                    .map(|key| key.1);
+                let used = machine.queued().iter().map(|message| &*message.link);
+                unvisited.extend(
+                    declared
+                        .chain(used)
+                        .filter_map(|link| self.receiver(at, link)),
+                );
+            }
+        }
+        reached.contains(&sender)
+    }
+
+    fn next(&self, waiting: &BTreeSet<(usize, String)>) -> Option<(usize, usize, Message)> {
         let mut machines = self.machines.iter().enumerate();
-        machines.find_map(|(sender, (name, machine))| {
+        machines.find_map(|(sender, (_, machine))| {
             machine.queued().iter().find_map(|message| {
-                let link = &*message.link;
-                let receiver = self.find(self.links.get(&(*name, link)).unwrap_or(&link))?;
-                Some((sender, receiver, message.clone()))
+                let receiver = self.receiver(sender, &message.link)?;
+                let is_waiting = waiting.contains(&(sender, message.link.clone()));
+                (!is_waiting).then(|| (sender, receiver, message.clone()))
             })
         })
     }
@@ -110,7 +152,7 @@ impl<'a> Network<'a> {
 /// A harness with its machine type erased.
 trait Endpoint {
     fn queued(&self) -> &VecDeque<Message>;
-    fn receive(&mut self, caller: String, message: &Message) -> Answer;
+    fn receive(&mut self, caller: String, message: &Message) -> Result<String, Failure>;
     fn settle(&mut self, message: &Message, answer: Answer) -> Result<(), Failure>;
 }
 
@@ -119,11 +161,11 @@ impl<M: Machine> Endpoint for Harness<M> {
         &self.queues.messages
     }
 
-    fn receive(&mut self, caller: String, message: &Message) -> Answer {
+    fn receive(&mut self, caller: String, message: &Message) -> Result<String, Failure> {
         let client = std::mem::replace(&mut self.caller, caller);
         let called = self.apply(&message.command);
         self.caller = client;
-        Answer::of_call(called)
+        called
     }
 
     fn settle(&mut self, message: &Message, answer: Answer) -> Result<(), Failure> {

@@ -301,3 +301,21 @@ fn an_endless_exchange_ends_the_test() {
     probe.call("echo", ()).unwrap();
     deliver_to_itself(&mut probe).unwrap();
 }
+
+#[test]
+fn a_message_waits_for_a_full_queue_unless_the_links_form_a_cycle() {
+    fn chain([first, second]: &mut [Harness<Probe>; 2]) -> Network<'_> {
+        let network = Network::new().join("a", first).join("b", second);
+        network.link("a", "out", "b")
+    }
+    let mut both = [Harness::new(), Harness::new()];
+    both[1].set_queue_full("out", true);
+    both[0].call("echo", ()).unwrap();
+    assert_eq!(chain(&mut both).deliver(), Ok(0));
+    assert_eq!(chain(&mut both).link("b", "out", "a").deliver(), Ok(1));
+    both[0].call("echo", ()).unwrap();
+    assert_eq!(chain(&mut both).deliver(), Ok(0));
+    both[1].set_queue_full("out", false);
+    assert_eq!(chain(&mut both).deliver(), Ok(1));
+    assert_eq!(both[1].messages().len(), 1);
+}
