@@ -40,7 +40,9 @@ def described(machine: type, shape: Shape, parts: int) -> Json:
         "version": shape.version,
         "migrates": shape.migrate is not None,
         "type": row_type | Fingerprint(machine).annotations(shape, row_type),
-        "indexes": [{"name": each.name, "unique": each.is_unique, "encoding": SDK} for each in shape.indexes.values()],
+        "indexes": [
+            {"name": each.name, "unique": each.is_unique, "encoding": each.encoding} for each in shape.indexes.values()
+        ],
     }
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, time
+from decimal import Decimal
 from itertools import islice
 from reprlib import repr as short
 from types import NoneType
@@ -14,6 +15,7 @@ from uuid import UUID
 from ..base import Form
 from ..messages import bare
 from ..plugin import TableRefused
+from ..scalars import bytes_of
 from ..schema import WORDS_OF_VALUES, Json
 from . import keys
 from .key_types import KeyType, instant_text, time_of_day_text
@@ -43,12 +45,32 @@ class Index:
         self.time_classes = [*map(time_class, self.forms)]
         self.words = [set() if time_class(form) else words_of(type_of(form)) for form in self.forms]
         self.holds_uuid = [classes_of(form) == {UUID} for form in self.forms]
+        self.holds_bytes = [classes_of(form) == {bytes} for form in self.forms]
+        # Python treats 1, 1.0 and True as equal, so a field's numbers are all indexed as one class.
+        self.number_classes = [int if "integer" in each else bool if "boolean" in each else None for each in self.words]
+        # The classes whose values are indexed as they are.
+        self.plain = [form.same & {str, NoneType, cls} for form, cls in zip(self.forms, self.number_classes)]
+        # The host rebuilds an index whose encoding changes. "python" had numbers as given, and bytes in base64.
+        self.encoding = "python-2" if any(self.number_classes) or any(self.holds_bytes) else "python"
 
     def parts(self, indexed: Indexed) -> list[Any]:
         return [
-            self.time_part(at, indexed[place]) if self.time_classes[at] else bare(indexed[place])
+            value if type(value := indexed[place]) in self.plain[at] else self.part(at, value)
             for at, place in enumerate(self.places)
         ]
+
+    def part(self, at: int, value: Any) -> Any:
+        if self.time_classes[at]:
+            return self.time_part(at, value)
+        part = bare(value)
+        if (cls := self.number_classes[at]) and type(part) is not cls:
+            number = value if isinstance(value, Decimal) and value.is_finite() else part
+            if isinstance(number, (int, float, Decimal)) and keys.LEAST <= number <= keys.MOST:
+                return cls(number) if cls(number) == number else part
+        elif self.holds_bytes[at] and type(part) is str:
+            with suppress(ValueError):
+                return bytes_of(part)
+        return part
 
     def time_part(self, at: int, value: Any) -> str | None:
         cls = self.time_classes[at]
@@ -109,7 +131,7 @@ class Index:
         word = WORDS_OF_VALUES.get(type(part))
         # Reject a `datetime` for a date field: its text sorts after that of its date, even at midnight.
         if part is None or word in words or word == "string" and "date" in words and part[10:11] != "T":
-            return part
+            return self.part(at, part) if word == "boolean" or self.holds_bytes[at] else part
         raise self.mismatch(at, value, " or ".join(sorted(words)))
 
     def check_bound(self, at: int, value: Any) -> None:
