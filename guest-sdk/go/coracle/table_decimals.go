@@ -12,6 +12,18 @@ import (
 // maxDecimalExponent bounds the padding with zeros. A number with a larger exponent is too long for a key anyway.
 const maxDecimalExponent = 2 * maxKeyBytes
 
+// parsesDecimals reports whether a type reads its text as a decimal number. A plain text would keep the leading zero of
+// the sample, and a version number would lose both zeros.
+func parsesDecimals(p *plan) bool {
+	// The methods of another type may panic on the sample.
+	defer func() { _ = recover() }()
+	at := p.allocate()
+	if readCommand(p, at, []byte(`"01.05"`)) != nil {
+		return false
+	}
+	return strings.TrimRight(strings.Trim(view(appendValue(nil, p, at)), `"`), "0") == "1.05"
+}
+
 // sortableDecimal returns the stored form of a number, or "" if the text is not a number.
 func sortableDecimal(text string) string {
 	switch {

@@ -4,6 +4,7 @@ package coracle
 
 import (
 	"bytes"
+	"encoding/base64"
 	"reflect"
 	"slices"
 	"time"
@@ -19,6 +20,8 @@ const (
 	// byUnderlyingValue applies to an integer or a time that marshals itself as text with another order.
 	byUnderlyingValue
 	byDecimal
+	// byBytes applies to a byte slice, whose base64 text has another order.
+	byBytes
 )
 
 type indexedField struct {
@@ -36,8 +39,10 @@ func indexedFieldOf(f *field, kind string) indexedField {
 		p = p.elem
 	}
 	switch {
-	case schemaBuilder{isRow: true}.shape(p)["format"] == "decimal":
+	case formatOf(p) == "decimal":
 		order = byDecimal
+	case formatOf(p) == "byte":
+		order = byBytes
 	case p.paired && isInteger(p) && !isDate(p):
 		order = byUnderlyingValue
 	case (p.paired || p.kind == kindHook) && isOnlyTime(p.typ):
@@ -46,12 +51,21 @@ func indexedFieldOf(f *field, kind string) indexedField {
 		}
 	case p.kind == kindInterface, (kind == "" || kind == "string") && containsTime(p) && !isDate(p):
 		order = byInstant
+	case (p.paired || p.kind == kindHook) && parsesDecimals(p):
+		order = byDecimal
 	}
 	return indexedField{f, p, kind, order}
 }
 
+func formatOf(p *plan) any { return schemaBuilder{isRow: true}.shape(p)["format"] }
+
 // encoding identifies the format of the entries. Release 0.3.0 also writes "go" and "go-2".
 func (x *tableIndex) encoding() string {
+	if slices.ContainsFunc(x.fields, func(f indexedField) bool {
+		return f.order == byBytes || f.order == byDecimal && formatOf(f.base) != "decimal"
+	}) {
+		return "go-5"
+	}
 	if slices.ContainsFunc(x.fields, func(f indexedField) bool { return f.order == byDecimal }) {
 		return "go-4"
 	}
@@ -107,11 +121,23 @@ func sortsChronologically(p *plan) bool {
 
 // accepts reports whether a caller may search the field for a part of this kind.
 func (f indexedField) accepts(kind string) bool {
-	return f.kind == "" || f.kind == kind || f.order == byUnderlyingValue && kind == partKind(f.base.typ)
+	return f.kind == "" || f.kind == kind || f.order == byUnderlyingValue && kind == partKind(f.base.typ) ||
+		f.order == byBytes && kind == "bytes"
 }
 
 // appendPart appends the part for a stored or sought value, or returns nil if an index cannot have the value.
 func (f indexedField) appendPart(list []byte, p *plan, at unsafe.Pointer) []byte {
+	if f.order == byJSON {
+		return appendFieldPart(list, p, at)
+	}
+	if f.order == byBytes {
+		part, _ := cutPart(view(appendFieldPart(nil, p, at)))
+		text, isText := part.(string)
+		if data, err := base64.StdEncoding.DecodeString(text); isText && err == nil {
+			return appendTextPart(list, bytesPart, view(data))
+		}
+		return appendFieldPart(list, p, at)
+	}
 	if f.order == byDecimal {
 		if text := sortableDecimal(view(bytes.Trim(appendValue(nil, p, at), `"`))); text != "" {
 			return appendTextPart(list, stringPart, text)
@@ -129,7 +155,7 @@ func (f indexedField) appendPart(list []byte, p *plan, at unsafe.Pointer) []byte
 			return appendPart(list, p.value(at))
 		}
 	}
-	if f.order != byJSON && !isInteger(f.base) {
+	if !isInteger(f.base) {
 		if instant, isTime := instantAt(p, at); isTime {
 			return appendTextPart(list, stringPart, formatInstant(instant))
 		}

@@ -61,6 +61,21 @@ func (s *selection) bound(t *table, values []any) string {
 	return view(list)
 }
 
+// checkOrder panics if a bound of an index scan has a type whose text has another order than its values.
+func (s *selection) checkOrder(bound []any) {
+	for at, value := range bound {
+		if s.index == nil || len(s.prefix)+at >= len(s.index.fields) || value == nil {
+			continue
+		}
+		// Comparing names keeps these packages out of plugins that do not use them.
+		switch strings.TrimPrefix(reflect.TypeOf(value).String(), "*") {
+		case "big.Rat", "net.IP", "netip.Addr":
+			panic(fmt.Sprintf("the index `%s` would compare a %T as text, in which 10 sorts before 9; "+
+				"index an integer, a decimal or a []byte instead", s.index.table, value))
+		}
+	}
+}
+
 // checkTextBound panics if a text has no place in the order of a field's dates, times, decimals or enum values.
 func (x *tableIndex) checkTextBound(f indexedField, text string) {
 	switch p := f.base; {
@@ -154,9 +169,11 @@ func (s *selection) span(t *table) keySpan {
 		span.end = prefixEnd(span.start)
 	}
 	if len(s.from) > 0 {
+		s.checkOrder(s.from)
 		span.start = max(span.start, s.bound(t, s.from))
 	}
 	if len(s.below) > 0 {
+		s.checkOrder(s.below)
 		span.end = min(span.end, s.bound(t, s.below))
 	}
 	if span.reverse = s.reverse; len(s.after) > 0 && s.reverse {

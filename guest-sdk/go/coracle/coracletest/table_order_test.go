@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"machine/coracle"
 	"math/big"
+	"net/netip"
 	"slices"
 	"strconv"
 	"testing"
@@ -74,6 +75,41 @@ func TestAnIndexOrdersDecimalsByValue(t *testing.T) {
 		same(t, keysOf(s.Rows.By("N", "9.00")), []int{1})
 		same(t, keysOf(s.Rows.By("N").From("9.5").Below(100)), []int{0})
 	})
+}
+
+// A price keeps its number of decimals, as the types of decimal libraries do.
+type price struct {
+	amount float64
+	scale  int
+}
+
+func (p price) MarshalText() ([]byte, error) {
+	return strconv.AppendFloat(nil, p.amount, 'f', p.scale, 64), nil
+}
+
+func (p *price) UnmarshalText(text []byte) (err error) {
+	_, fraction, _ := bytes.Cut(text, []byte("."))
+	p.scale = len(fraction)
+	p.amount, err = strconv.ParseFloat(string(text), 64)
+	return err
+}
+
+func TestAnIndexOrdersCustomDecimalsByValue(t *testing.T) {
+	h := checkIndexOrder(t, price{1.5, 2}, price{9, 0}, price{10, 1})
+	change(h, func(s *indexed[valueRow[price]]) { same(t, keysOf(s.Rows.By("N", price{1.5, 1})), []int{2}) })
+	checkIndexOrder[address](t, "1.5", "1.50", "10")
+}
+
+func TestAnIndexOrdersBytesByValue(t *testing.T) {
+	h := checkIndexOrder(t, []byte{0}, []byte{0xd0}, []byte{0xff})
+	change(h, func(s *indexed[valueRow[[]byte]]) { same(t, keysOf(s.Rows.By("N", "/w==")), []int{0}) })
+}
+
+func TestAValueThatSortsAsTextIsNotABound(t *testing.T) {
+	type state = indexed[valueRow[netip.Addr]]
+	h, bound := New(t, serving[state]()), netip.MustParseAddr("127.0.0.9")
+	failsWith(t, try(h, "ask", func(s *state) { s.Rows.By("N").From(bound).First() }), "10 sorts before 9")
+	change(h, func(s *state) { s.Rows.By("N").After(bound, 1).First() })
 }
 
 type mailTime struct{ time.Time }

@@ -40,8 +40,9 @@ export class Index {
     this.types = fields.map((name) => new FieldType(rows.values.form.properties?.[name] ?? {}));
     this.selection = { table: this.fullName, fields: fields.length };
     this.unique = unique;
-    /** Only the entries of dates differ from those of release 0.3.0. */
+    /** Only the entries of dates and bytes differ from those of release 0.3.0. */
     this.encoding = this.types.some((type) => type.isDate || type.words.has(undefined)) ? "javascript-2" : "javascript";
+    if (this.types.some((type) => type.isBytes)) this.encoding = "javascript-3";
   }
 
   /** @param {string} key The row's encoded key. @param {unknown[]} parts The values of the row's indexed fields. */

@@ -1,6 +1,6 @@
 // Validates the values of an index lookup, because a value of the wrong type would silently match the wrong rows.
 
-import { Misfit, toDate } from "../bare.js";
+import { Misfit, fromBase64, toDate } from "../bare.js";
 import { alternatives } from "./forms.js";
 import { encodedPart } from "./keys.js";
 
@@ -27,6 +27,15 @@ function timeOf(text) {
   }
 }
 
+/** Decodes base64, which has another order than its bytes. Any other text matches no row. @param {string} text */
+function bytesOf(text) {
+  try {
+    return fromBase64(text);
+  } catch {
+    return text;
+  }
+}
+
 /** The type of one indexed field. */
 export class FieldType {
   /** @param {Form} form */
@@ -35,6 +44,7 @@ export class FieldType {
     /** @type {Set<string | undefined>} The allowed type names. Undefined allows any type. */
     this.words = new Set(forms.map((option) => option.type));
     this.isDate = forms[0]?.format === "date-time";
+    this.isBytes = forms[0]?.format === "byte";
     this.want = this.isDate ? "a Date" : `the type ${[...this.words].join(" or ")}`;
   }
 
@@ -52,6 +62,7 @@ export class FieldType {
 
   /** Encodes a part or a bound. A declared Date gets the nine decimals that all SDKs write. @param {unknown} part */
   encode(part) {
+    if (this.isBytes && typeof part === "string") return encodedPart(bytesOf(part));
     return encodedPart(this.isDate && typeof part === "string" ? part.replace(/(?<=\.\d{3})Z/, "000000Z") : part);
   }
 }
