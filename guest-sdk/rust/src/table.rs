@@ -7,6 +7,7 @@ pub(crate) mod declared; // the declaration of a table
 pub(crate) mod defaults; // the defaults of a row type
 pub(crate) mod fields; // the tables of a machine
 mod index; // entries of indexes
+mod index_probe; // indexed fields whose types serde hides
 mod index_source; // aliases and defaults of indexed fields
 pub(crate) mod instant; // times as sortable strings
 pub(crate) mod key; // keys as ordered bytes
@@ -26,7 +27,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use scan::Scan;
 
-use crate::json::{MISPLACED_TABLE, TABLE, Writer};
+use crate::json::{Dialect, MISPLACED_TABLE, Reader, TABLE, Writer};
 use crate::methods::Shape;
 use crate::methods::shape::table_shape;
 use crate::store::Row;
@@ -35,6 +36,7 @@ use convert::Request;
 use declared::{Attributes, Declared};
 use defaults::RoundTrip;
 use fields::{Field, Typed};
+use index_probe::Reread;
 use open::{Open, PreviousRow, unreadable};
 
 /// An ordered map stored on disk. A table must be a field of the struct in [`methods!`](crate::methods!).
@@ -142,7 +144,8 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
             return false;
         };
         let key = stored.key.clone();
-        self.open().write(&key, Some(&self.before(stored)), None);
+        self.open()
+            .write(self, &key, Some(&self.before(stored)), None);
         true
     }
 
@@ -208,7 +211,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
                         checked.map_err(|why| format!("the row {}: {why}", key::display(&key))),
                     );
                 }
-                open.write(&key, before.as_ref(), Some(&after));
+                open.write(self, &key, before.as_ref(), Some(&after));
             }
         }
         open
@@ -233,13 +236,13 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
     fn remove_borrowed(&mut self) -> Option<V> {
         let borrowed = self.borrowed.take()?;
         self.open()
-            .write(&borrowed.key?, borrowed.before.as_ref(), None);
+            .write(self, &borrowed.key?, borrowed.before.as_ref(), None);
         Some(borrowed.row)
     }
 
     fn replacement(&self, key: &K, row: V) -> BorrowedRow<V> {
         let open = self.flushed();
-        let key = open.or_refuse(open.declared.keys.encode(key));
+        let key = open.or_refuse(open.declared.keys.storable(key));
         // Only indexes need the old row, to delete its entries.
         let old = key.as_ref().filter(|_| !self.indexes.is_empty());
         let old = old.and_then(|key| open.get(key));
@@ -319,7 +322,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
         };
         declared
             .keys
-            .encode(&key.map_err(|why| format!("the key does not fit its type: {why}"))?)
+            .storable(&key.map_err(|why| format!("the key does not fit its type: {why}"))?)
     }
 
     fn convert_value(&self, request: &Request<'_>) -> Result<Vec<u8>, Error> {
@@ -346,6 +349,18 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
         Some(RoundTrip {
             skipped,
             written: serde_json::from_slice(&json).ok()?,
+            debug: (self.debug)(&row).map_or_else(String::new, |row| format!("{row:?}")),
+        })
+    }
+
+    fn reread(&self, json: &[u8]) -> Result<Reread, Error> {
+        let row: V = Reader::new(str::from_utf8(json)?, Dialect::Marked)
+            .without_probes()
+            .all()?;
+        let mut json = Vec::new();
+        state::write(&row, &mut json)?;
+        Ok(Reread {
+            written: state::read_row(&json, false)?,
             debug: (self.debug)(&row).map_or_else(String::new, |row| format!("{row:?}")),
         })
     }

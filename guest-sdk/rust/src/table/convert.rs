@@ -2,7 +2,7 @@
 
 use super::declared::Declared;
 use super::fields::Typed;
-use super::index::{IndexEntry, parsed};
+use super::index::{IndexEntry, IndexedRow};
 use crate::methods::sized;
 use crate::store::HAS_WRITTEN;
 
@@ -72,7 +72,7 @@ impl<'a> Request<'a> {
         }
         let mut entries = Vec::new();
         if !declared.indexes.is_empty() {
-            let row = parsed(&value)?;
+            let row = IndexedRow::new(table, &value, &declared.indexes)?;
             for index in &declared.indexes {
                 entries.push(index.entry(&key, &row)?);
             }

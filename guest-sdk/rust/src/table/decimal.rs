@@ -8,14 +8,26 @@ const MAX_EXPONENT: i64 = 2 * MAX_KEY_BYTES as i64;
 
 /// Replaces a decimal or an integer by its stored text. Other values stay as they are.
 pub(super) fn normalize(part: &mut Value) {
-    let stored = match part {
+    if let Some(stored) = sortable_part(part) {
+        *part = Value::Text(stored);
+    }
+}
+
+/// Returns the stored text of a decimal or an integer.
+pub(super) fn sortable_part(part: &Value) -> Option<String> {
+    match part {
         Value::Text(text) => sortable(text),
         Value::Int(number) => sortable(&number.to_string()),
         _ => None,
-    };
-    if let Some(stored) = stored {
-        *part = Value::Text(stored);
     }
+}
+
+/// Encodes a decimal whose type serde hides. It is stored as bytes, so that a scan can tell it from a string.
+pub(super) fn hidden_part(part: &Value) -> Option<Value> {
+    let stored = sortable_part(part)?;
+    Some(Value::List(
+        stored.bytes().map(|byte| Value::Int(byte.into())).collect(),
+    ))
 }
 
 fn sortable(text: &str) -> Option<String> {

@@ -46,9 +46,7 @@ impl Declared {
         )?;
         let mut indexes: Vec<Index> = Vec::new();
         for (fields, is_unique) in attributes.indexes {
-            let index = Index::new(fields, *is_unique, &attributes.row, &|example| {
-                table.echo(&example)
-            })?;
+            let index = Index::new(fields, *is_unique, &attributes.row, table)?;
             if indexes.iter().any(|other| other.name == index.name) {
                 return Err(format!(
                     "the index `{}` is declared twice: remove one",
@@ -73,6 +71,10 @@ impl Declared {
         defaults::annotate(&mut row, table);
         // A different key type makes a different layout, so that the upgrade validates all keys.
         row["x-key"] = key;
+        // Earlier SDKs stored dates of any year. This annotation makes the next upgrade validate their keys.
+        if self.keys.has_naive_part() {
+            row["x-key-years"] = json!([0, 9999]);
+        }
         let index = |index: &Index| json!({"name": index.name, "unique": index.is_unique, "encoding": index.encoding});
         let mut schema = json!({
             "name": self.name,

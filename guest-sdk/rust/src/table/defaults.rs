@@ -17,7 +17,7 @@ pub(crate) const DEFAULT: &str = "x-default";
 /// The schema has a size limit, so a longer default counts as unknown.
 const MAX_DEFAULT_BYTES: usize = 256;
 /// The number of values that are tried to find the default of an omitted field.
-const MAX_CANDIDATES: usize = 64;
+pub(super) const MAX_CANDIDATES: usize = 64;
 
 /// The result of deserializing an example as a row and serializing it again.
 pub struct RoundTrip {

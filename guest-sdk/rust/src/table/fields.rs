@@ -11,6 +11,7 @@ use serde_json::json;
 use super::convert::Request;
 use super::declared::{Attributes, Declared};
 use super::defaults::RoundTrip;
+use super::index_probe::Reread;
 use super::open::Open;
 use super::{Table, catalog};
 use crate::json::Writer;
@@ -34,6 +35,8 @@ pub trait Typed {
     fn convert_value(&self, request: &Request<'_>) -> Result<Vec<u8>, Error>;
     /// Reads an example as a row, and writes it again.
     fn echo(&self, example: &Shape) -> Option<RoundTrip>;
+    /// Like `echo`, but keeps type tags, and returns serde's error without a path.
+    fn reread(&self, json: &[u8]) -> Result<Reread, Error>;
     /// Flushes the table and checks its constraints at the end of a call. An error refuses the call.
     fn finish(&self, has_succeeded: bool) -> Result<(), String>;
 }

@@ -2,9 +2,12 @@
 
 use std::cell::Cell;
 
-use super::defaults::Probe;
+use super::fields::Typed;
+use super::index_probe::RowProbe;
 use super::index_source::Source;
 use super::key::{self, PartType};
+use super::open::Open;
+use super::scan::Pages;
 use super::{decimal, instant};
 use crate::environment::warn;
 use crate::json::Scanner;
@@ -24,6 +27,10 @@ pub(super) struct IndexedField {
     source: Source,
     /// Whether to log a warning for the next written row that lacks the field.
     warns_if_absent: Cell<bool>,
+    /// Whether only a stored row can show the value of the field when it is absent.
+    may_hide_default: bool,
+    /// Whether only a stored row can show that a text is a decimal.
+    may_hide_decimal: bool,
     pub(super) wanted: PartType,
     encoding: Encoding,
     /// Converts a value or a bound to the form that sorts correctly.
@@ -41,6 +48,8 @@ enum Encoding {
     Resolved,
     /// A decimal, a date or a naive time, which release 0.3.0 indexed as text.
     ByValue,
+    /// A hidden type, or an omitted default in a unique index. Earlier SDKs indexed these as text and as null.
+    Probed,
 }
 
 /// The index entry of one row.
@@ -55,9 +64,27 @@ pub(super) fn parsed(json: &[u8]) -> Result<Value, String> {
     state::read_row(json, false).map_err(|error| error.to_string())
 }
 
-/// Like [`parsed`], but may leave out the members that no index has.
-pub(super) fn indexed_members(json: &[u8], indexes: &[Index]) -> Result<Value, String> {
-    plain_members(json, indexes).map_or_else(|| parsed(json), Ok)
+/// A row whose index entries are being computed.
+pub(super) struct IndexedRow<'a> {
+    table: &'a dyn Typed,
+    json: &'a [u8],
+    /// The parsed row, which may lack the members that no index has.
+    members: Value,
+}
+
+impl<'a> IndexedRow<'a> {
+    pub(super) fn new(
+        table: &'a dyn Typed,
+        json: &'a [u8],
+        indexes: &[Index],
+    ) -> Result<Self, String> {
+        let members = plain_members(json, indexes).map_or_else(|| parsed(json), Ok)?;
+        Ok(Self {
+            table,
+            json,
+            members,
+        })
+    }
 }
 
 /// Returns `None` unless the row is an object that has all indexed fields before any tag or escaped name.
@@ -84,7 +111,7 @@ fn plain_members(json: &[u8], indexes: &[Index]) -> Option<Value> {
 
 impl IndexedField {
     /// Looks up a field in the row type. Fails only if the type shows that the field is missing or cannot be indexed.
-    fn new(name: &str, is_unique: bool, row: &Shape, probe: Probe<'_>) -> Result<Self, String> {
+    fn new(name: &str, is_unique: bool, row: &Shape, table: &dyn Typed) -> Result<Self, String> {
         let is_part = |shape: &&Shape| {
             instant::is_system_time(shape)
                 || !matches!(shape["type"].as_str(), Some("number" | "array" | "object"))
@@ -100,38 +127,103 @@ impl IndexedField {
             shapes[0]["format"] == "decimal",
             instant::is_naive(shapes[0]),
         );
-        let (encoding, normalize): (_, fn(&mut Value)) = match shapes[0] {
+        let is_hidden = row[OPAQUE] == true || shapes[0][OPAQUE] == true;
+        let (encoding, mut normalize): (_, fn(&mut Value)) = match shapes[0] {
             _ if is_decimal => (Encoding::ByValue, decimal::normalize),
             _ if is_naive => (Encoding::ByValue, instant::normalize_year),
-            shape
-                if shape.is_null() || shape[OPAQUE] == true || instant::is_other_instant(shape) =>
-            {
+            shape if instant::is_other_instant(shape) => {
                 (Encoding::OtherInstant, instant::normalize)
             }
+            _ if is_hidden => (Encoding::Probed, instant::normalize_hidden),
+            Shape::Null => (Encoding::OtherInstant, instant::normalize),
             shape if instant::is_instant(shape) => (Encoding::Instant, instant::normalize),
             _ => (Encoding::Plain, |_| {}),
         };
         let mut wanted = PartType::of(&row["properties"][name]);
         wanted.is_unordered &= !is_decimal;
         wanted.sorts_all_years = is_naive;
+        let probe = &|example| table.echo(&example);
         let mut source = Source::of(name, row, probe);
-        // Programs omit a value such as an empty string so that any number of rows can have it in a unique index.
+        let is_declared = row["properties"][name].is_object();
+        let is_text = shapes[0]["type"] == "string"
+            && shapes[0]["enum"].is_null()
+            && shapes[0]["format"].is_null();
+        let may_parse = is_declared
+            && is_text
+            && encoding == Encoding::Plain
+            && !source.keeps_digits(row, probe);
+        wanted.has_custom_format = may_parse && source.validates_text(table);
+        if wanted.has_custom_format {
+            normalize = instant::normalize_rfc_3339;
+        }
+        let may_hide_decimal = may_parse || encoding == Encoding::Probed;
         source
             .default
-            .take_if(|value| is_unique && *value != Value::Null);
-        let is_resolved =
-            source.member != name || !matches!(source.default, None | Some(Value::Null));
+            .take_if(|value| may_hide_decimal && *value != Value::Null);
+        let may_hide_default =
+            (is_declared || is_hidden) && !source.is_always_written && source.default.is_none();
+        let has_default = !matches!(source.default, None | Some(Value::Null));
+        let encoding = if may_hide_decimal || may_hide_default || (is_unique && has_default) {
+            Encoding::Probed
+        } else if source.member != name || has_default {
+            encoding.max(Encoding::Resolved)
+        } else {
+            encoding
+        };
         Ok(Self {
             warns_if_absent: source.default.is_none().into(),
+            may_hide_default,
+            may_hide_decimal,
             source,
             wanted,
-            encoding: if is_resolved {
-                encoding.max(Encoding::Resolved)
-            } else {
-                encoding
-            },
+            encoding,
             normalize,
         })
+    }
+
+    fn needs_probe(&self, stored: Option<&Value>) -> bool {
+        match stored {
+            Some(text @ Value::Text(_)) => {
+                self.may_hide_decimal && decimal::sortable_part(text).is_some()
+            }
+            Some(_) => false,
+            None => self.may_hide_default,
+        }
+    }
+
+    /// Returns the value that the field has when the row is read.
+    fn part(&self, row: &IndexedRow<'_>) -> Result<Value, String> {
+        let stored = row.members.get(&self.source.member);
+        if self.needs_probe(stored)
+            && let Some(probe) = RowProbe::new(row.table, row.json)
+        {
+            return self.probed_part(&probe, stored);
+        }
+        match stored.or(self.source.default.as_ref()) {
+            Some(list @ Value::List(_)) => Err(key::invalid_part(list)),
+            part => Ok(part.cloned().unwrap_or_default()),
+        }
+    }
+
+    fn probed_part(&self, probe: &RowProbe<'_>, stored: Option<&Value>) -> Result<Value, String> {
+        let member = &self.source.member;
+        let (member, part) = match stored {
+            Some(part) => (member.clone(), part.clone()),
+            None => probe.absent(member).ok_or_else(|| {
+                format!(
+                    "the default of `{member}` cannot be found: remove its `skip_serializing_if`"
+                )
+            })?,
+        };
+        match &part {
+            Value::List(_) => Err(key::invalid_part(&part)),
+            Value::Text(text)
+                if self.needs_probe(Some(&part)) && probe.is_decimal(&member, text) =>
+            {
+                Ok(decimal::hidden_part(&part).unwrap_or(part))
+            }
+            _ => Ok(part),
+        }
     }
 }
 
@@ -140,12 +232,12 @@ impl Index {
         names: &[&'static str],
         is_unique: bool,
         row: &Shape,
-        probe: Probe<'_>,
+        table: &dyn Typed,
     ) -> Result<Self, String> {
         let names = Vec::from_iter(names.iter().map(|name| name.trim_start_matches("r#")));
         let fields = names
             .iter()
-            .map(|name| IndexedField::new(name, is_unique, row, probe));
+            .map(|name| IndexedField::new(name, is_unique, row, table));
         let fields: Vec<_> = fields.collect::<Result<_, _>>()?;
         let encoding = match fields.iter().map(|field| field.encoding).max() {
             None | Some(Encoding::Plain) => "rust",
@@ -153,6 +245,7 @@ impl Index {
             Some(Encoding::OtherInstant) => "rust-3",
             Some(Encoding::Resolved) => "rust-4",
             Some(Encoding::ByValue) => "rust-5",
+            Some(Encoding::Probed) => "rust-6",
         };
         Ok(Self {
             name: names.join(","),
@@ -174,7 +267,84 @@ impl Index {
         key::encode(parts)
     }
 
-    pub(super) fn entry(&self, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
+    /// Converts the values of a lookup or a bound for the fields in which the index has hidden decimals. The first
+    /// `exact` values are compared only for equality.
+    pub(super) fn match_decimals(
+        &self,
+        open: &Open,
+        parts: &mut [Value],
+        exact: usize,
+    ) -> Result<(), String> {
+        for (at, field) in self.fields.iter().enumerate().take(parts.len()) {
+            if !field.may_hide_decimal || !matches!(parts[at], Value::Text(_) | Value::Int(_)) {
+                continue;
+            }
+            let decimal = decimal::hidden_part(&parts[at]);
+            if decimal.is_none() && at < exact {
+                continue;
+            }
+            let (table, prefix) = (
+                self.table(open.declared.name),
+                self.encode(&mut parts[..at].to_vec())?,
+            );
+            let has_entry = |start: &[u8], end: &[u8]| {
+                let [start, end] = [start, end].map(|rest| [&prefix, rest].concat());
+                !open.store.scan(&table, &start, &end, false, 1).is_empty()
+            };
+            if !has_entry(&[key::BYTES], &[key::STRING]) {
+                continue;
+            }
+            let (name, plain) = (&field.source.member, key::encode(&parts[at..=at])?);
+            let is_ambiguous = match at < exact {
+                true => has_entry(&plain, &key::above(&plain)),
+                false => {
+                    has_entry(&[key::FALSE], &[key::BYTES])
+                        || has_entry(&[key::STRING], &key::above(&[]))
+                }
+            };
+            assert!(
+                !is_ambiguous,
+                "`{table}` has both decimals and other values in `{name}`: give the field one type"
+            );
+            parts[at] = decimal.unwrap_or_else(|| {
+                panic!(
+                    "`{table}` does not accept the bound {:.80}: pass a decimal",
+                    key::json(&parts[at])
+                )
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether the row's entry can be computed only if the row type can read the row.
+    pub(super) fn needs_probe(&self, row: &IndexedRow<'_>) -> bool {
+        self.fields
+            .iter()
+            .any(|field| field.needs_probe(row.members.get(&field.source.member)))
+    }
+
+    /// Finds the entry of an unreadable row. Searches the whole index unless it has the `likely` entry.
+    pub(super) fn find_entry(
+        &self,
+        open: &Open,
+        key: &[u8],
+        likely: Option<IndexEntry>,
+    ) -> Option<IndexEntry> {
+        let table = self.table(open.declared.name);
+        likely
+            .filter(|entry| open.store.get(&table, &entry.key).is_some())
+            .or_else(|| {
+                let mut pages = Pages::all(&table, false);
+                std::iter::from_fn(|| pages.next(&open.store, usize::MAX))
+                    .find(|entry| key::skip_parts(&entry.key, self.fields.len()) == key)
+                    .map(|entry| IndexEntry {
+                        key: entry.key,
+                        claim: None,
+                    })
+            })
+    }
+
+    pub(super) fn entry(&self, key: &[u8], row: &IndexedRow<'_>) -> Result<IndexEntry, String> {
         let named = |why| {
             format!(
                 "the row {} does not fit the index `{}`: {why}",
@@ -182,13 +352,7 @@ impl Index {
                 self.name
             )
         };
-        let part = |field: &IndexedField| match row.get(&field.source.member) {
-            Some(list @ Value::List(_)) => Err(named(key::invalid_part(list))),
-            part => Ok(part
-                .or(field.source.default.as_ref())
-                .cloned()
-                .unwrap_or_default()),
-        };
+        let part = |field: &IndexedField| field.part(row).map_err(named);
         let mut parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
         let values = self.encode(&mut parts).map_err(named)?;
         Ok(IndexEntry {
@@ -198,13 +362,16 @@ impl Index {
     }
 
     /// Warns once per field. This is not an error, because the field may belong to only some variants of an enum.
-    pub(super) fn warn_of_absent_fields(&self, table: &str, row: &Value) {
+    pub(super) fn warn_of_absent_fields(&self, table: &str, row: &IndexedRow<'_>) {
         for field in &self.fields {
             let member = &field.source.member;
-            if row.get(member).is_none() && field.warns_if_absent.take() {
+            if row.members.get(member).is_none()
+                && field.warns_if_absent.take()
+                && field.part(row) == Ok(Value::Null)
+            {
                 warn(&format!(
                     "a row is stored without `{member}`, so the index `{}` treats the field as null: if the row has a \
-                     value, index the name that serde writes, and do not skip the field",
+                     value, index the name that serde writes",
                     self.table(table)
                 ));
             }
@@ -215,7 +382,14 @@ impl Index {
         if store::scan(&self.table(table), values, &key::above(values), false, 2).len() < 2 {
             return Ok(());
         }
-        let (name, values) = (&self.name, key::display(values));
+        // Hidden decimals are stored as bytes, but are readable only as strings.
+        let mut shown = values.to_vec();
+        for position in 0..self.fields.len() {
+            if let rest @ [key::BYTES, ..] = key::skip_parts(values, position) {
+                shown[values.len() - rest.len()] = key::STRING;
+            }
+        }
+        let (name, values) = (&self.name, key::display(&shown));
         Err(format!(
             "`{name}` is unique, and two rows have {values}: give one of them another value"
         ))

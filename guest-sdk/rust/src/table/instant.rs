@@ -84,9 +84,40 @@ pub(super) fn normalize_year(part: &mut Value) {
     }
 }
 
+/// Like [`normalize`], but keeps a format with a space, which a program may compare with its own partial texts.
+pub(super) fn normalize_rfc_3339(part: &mut Value) {
+    if matches!(part, Value::Text(text) if !text.contains(' ')) {
+        normalize(part);
+    }
+}
+
+/// Normalizes a value whose type serde hides, if it has the format of a time or a date.
+pub(super) fn normalize_hidden(part: &mut Value) {
+    let Value::Text(text) = part else { return };
+    if let Some(stored) = to_utc(text) {
+        *text = stored;
+    } else if let Some(unsigned) = text.strip_prefix(['+', '-']) {
+        let date = unsigned.split('T').next().unwrap_or_default();
+        let pattern = date.replace(|letter: char| letter.is_ascii_digit(), "0");
+        let digits = if text.starts_with('+') {
+            "00000-00-00"
+        } else {
+            "0000-00-00"
+        };
+        if pattern.ends_with(digits)
+            && "000000-00-00".ends_with(&pattern)
+            && !text.starts_with("+0")
+        {
+            normalize_year(part);
+        }
+    }
+}
+
 /// Whether the type is a date or a time without an offset.
 pub(super) fn is_naive(shape: &Shape) -> bool {
-    shape["format"] == "date" || is_type(shape, "chrono", &["NaiveDateTime"])
+    shape["format"] == "date"
+        || is_type(shape, "chrono", &["NaiveDateTime"])
+        || is_type(shape, "jiff", &["DateTime"])
 }
 
 /// Converts a stored time to ISO 8601 if its year is outside 0 to 9999. Other stored times are in that format already.

@@ -13,12 +13,12 @@ use crate::store::MAX_KEY_BYTES;
 use crate::{Error, Value};
 
 const NULL: u8 = 1;
-const FALSE: u8 = 2;
+pub(super) const FALSE: u8 = 2;
 const TRUE: u8 = 3;
 const NEGATIVE: u8 = 4;
 const NATURAL: u8 = 5;
-const BYTES: u8 = 6;
-const STRING: u8 = 7;
+pub(super) const BYTES: u8 = 6;
+pub(super) const STRING: u8 = 7;
 /// The terminator of a string or byte string.
 const END: [u8; 2] = [0, 1];
 /// The initial buffer capacity, which is enough for most keys.
@@ -74,8 +74,10 @@ pub(super) struct PartType {
     is_naive: bool,
     /// Whether a date or a naive time after the year 9999 sorts correctly, which is true only in an index.
     pub(super) sorts_all_years: bool,
-    /// A decimal or a duration that is stored as text, so that a range would select the wrong rows.
+    /// A decimal, a duration or an IP address that is stored as text, so that a range would select the wrong rows.
     pub(super) is_unordered: bool,
+    /// Whether an indexed field parses its text in a way that the SDK does not know.
+    pub(super) has_custom_format: bool,
 }
 
 impl PartType {
@@ -89,8 +91,10 @@ impl PartType {
             is_date: shape["format"] == "date",
             is_naive: instant::is_naive(shape),
             sorts_all_years: false,
+            has_custom_format: false,
             is_uuid: shape["format"] == "uuid",
             is_unordered: shape["format"] == "decimal"
+                || is_type(shape, "core", &["IpAddr", "Ipv4Addr", "Ipv6Addr"])
                 || (shape["type"] != "integer"
                     && (is_type(shape, "jiff", &["Span", "SignedDuration"])
                         || is_type(shape, "time", &["Duration", "SignedDuration"]))),
@@ -166,6 +170,24 @@ impl Keys {
             part => self.encode_parts(&mut [part]),
         };
         check_length(bytes?)
+    }
+
+    pub(super) fn has_naive_part(&self) -> bool {
+        self.wanted.iter().any(|part| part.is_naive)
+    }
+
+    /// Encodes the key of a new row. Fails for a date with a signed year, whose text does not sort chronologically.
+    pub(super) fn storable(&self, key: &impl Serialize) -> Result<Vec<u8>, String> {
+        let key = self.encode(key)?;
+        for (position, part) in self.wanted.iter().enumerate() {
+            if part.is_naive && matches!(skip_parts(&key, position), [STRING, b'+' | b'-', ..]) {
+                return Err(format!(
+                    "the key {} would not sort chronologically: use a year from 0 to 9999, or make the key a `String`",
+                    display(&key)
+                ));
+            }
+        }
+        Ok(key)
     }
 
     /// Encodes the first parts of a key.

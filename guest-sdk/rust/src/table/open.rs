@@ -7,7 +7,8 @@ use std::fmt::Display;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::declared::Declared;
-use super::index::indexed_members;
+use super::fields::Typed;
+use super::index::IndexedRow;
 use super::key;
 use crate::store::{self, MAX_VALUE_BYTES, Row, Store};
 
@@ -103,24 +104,32 @@ impl Open {
     }
 
     /// Adds, replaces or deletes a row.
-    pub(super) fn write(&self, key: &[u8], before: Option<&PreviousRow>, after: Option<&[u8]>) {
+    pub(super) fn write(
+        &self,
+        table: &dyn Typed,
+        key: &[u8],
+        before: Option<&PreviousRow>,
+        after: Option<&[u8]>,
+    ) {
         match after {
             Some(json) if self.or_refuse(check_size(key, json)).is_none() => return,
             Some(json) => store::put(self.declared.name, key, self.layout, json),
             None => drop(store::remove(self.declared.name, key)),
         }
         if !self.declared.indexes.is_empty() {
-            self.or_refuse(self.reindex(key, before, after));
+            self.or_refuse(self.reindex(table, key, before, after));
         }
     }
 
     fn reindex(
         &self,
+        table: &dyn Typed,
         key: &[u8],
         before: Option<&PreviousRow>,
         after: Option<&[u8]>,
     ) -> Result<(), String> {
-        let parsed = |json| indexed_members(json, &self.declared.indexes);
+        let is_unreadable = before.is_some_and(|row| row.rewritten.is_none());
+        let parsed = |json| IndexedRow::new(table, json, &self.declared.indexes);
         let before = before
             .into_iter()
             .flat_map(PreviousRow::encodings)
@@ -133,6 +142,9 @@ impl Open {
             }
             let mut old = Vec::from_iter(before.iter().flat_map(|row| index.entry(key, row)));
             old.dedup();
+            if is_unreadable && before.iter().any(|row| index.needs_probe(row)) {
+                old = Vec::from_iter(index.find_entry(self, key, old.pop()));
+            }
             let new = after
                 .as_ref()
                 .map(|row| index.entry(key, row))

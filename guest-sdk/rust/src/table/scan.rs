@@ -248,11 +248,29 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: PartType, part
     );
 }
 
-/// Checks a bound of `start` or `end` against times that serde has written as plain strings.
-fn check_time_format(open: &Open, table: &str, position: usize, bound: &str) {
+/// Panics if a bound of `start` or `end` would select the wrong rows, because the values sort as text.
+fn check_text_order(open: &Open, table: &str, wanted: PartType, bound: &str) {
+    // A bound such as "10.0." is not a value, and so asks for the order of texts.
+    assert!(
+        !wanted.is_unordered
+            || !bound.ends_with(|last: char| last.is_ascii_alphanumeric() || last == ':'),
+        "a range of `{table}` would compare {bound:.80?} as text, in which 10 sorts before 9: \
+         index an integer or a decimal field instead, or declare a `String` to compare texts"
+    );
     if time_text::sorts_wrongly(bound) {
-        warn_of_text_order(open, table, "times as text, which is not chronological");
+        let problem = format!(
+            "a range of `{table}` compares times as text, which is not chronological: store an integer instead"
+        );
+        assert!(!wanted.has_custom_format, "{problem}");
+        // The order of texts is correct for a `String`, so this is only a warning, once per table.
+        if !open.has_warned.replace(true) {
+            warn(&problem);
+        }
     }
+}
+
+/// Checks a value or a bound against times that serde has written as plain strings.
+fn check_time_format(open: &Open, table: &str, position: usize, bound: &str) {
     if time_text::is_iso(bound)
         && let Some(Value::Text(stored)) = last_part(open, table, position)
     {
@@ -267,15 +285,6 @@ fn check_time_format(open: &Open, table: &str, position: usize, bound: &str) {
 fn last_part(open: &Open, table: &str, position: usize) -> Option<Value> {
     let last = Pages::all(table, true).next(&open.store, 1)?;
     key::decode(&last.key).into_iter().nth(position)
-}
-
-/// Warns once per table. This is not an error, because some values do sort correctly, such as fixed-width decimals.
-fn warn_of_text_order(open: &Open, table: &str, problem: &str) {
-    if !open.has_warned.replace(true) {
-        warn(&format!(
-            "a range of `{table}` compares {problem}: store an integer instead"
-        ));
-    }
 }
 
 impl Range {
@@ -297,6 +306,7 @@ impl Range {
                 return open.declared.keys.encode_parts(&mut all);
             };
             let mut key = all.split_off(index.fields.len().min(all.len()));
+            index.match_decimals(open, &mut all, values.len())?;
             Ok([
                 index.encode(&mut all)?,
                 open.declared.keys.encode_parts(&mut key)?,
@@ -307,24 +317,21 @@ impl Range {
             || open.declared.name.to_owned(),
             |index| index.table(open.declared.name),
         );
+        for (position, value) in values.iter().enumerate() {
+            if let (true, Value::Text(text)) = (kinds[position].has_custom_format, value) {
+                check_time_format(open, &table, position, text);
+            }
+        }
         let base = encode(&[])?;
         let (mut start, mut end) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
             let rest = parts(value, values.len());
             for (part, position) in rest.iter().zip(values.len()..) {
                 if let (Bound::Start | Bound::End, Value::Text(text)) = (bound, part) {
-                    if kinds[position].is_unordered {
-                        warn_of_text_order(
-                            open,
-                            &table,
-                            "decimals or durations as text, so 10 sorts before 9",
-                        );
-                    }
+                    check_text_order(open, &table, kinds[position], text);
                     check_time_format(open, &table, position, text);
                 }
-                // A cursor comes from a stored row, whose year may be above 9999.
-                let is_cursor = matches!((bound, part), (Bound::After, Value::Text(text)) if text.starts_with('+'));
-                if !is_cursor && !matches!(bound, Bound::Prefix) {
+                if !matches!(bound, Bound::Prefix) {
                     check_bound(open, &table, position, kinds[position], part);
                 }
             }

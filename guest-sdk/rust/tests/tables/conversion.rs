@@ -293,6 +293,24 @@ fn a_year_above_9999_is_not_a_bound_for_naive_keys() {
 }
 
 #[test]
+fn a_date_that_would_sort_wrongly_is_not_stored_as_a_key() {
+    for day in ["+262142-12-31", "-0044-03-15"] {
+        let mut days = table!(<(u8, chrono::NaiveDate), u8>, [((1, "9999-12-31"), 0)]);
+        refused(days.call("add", [json!([((1, day), 0)])]), "0 to 9999");
+        let texts = table!(<String, u8>, [(day, 0)]);
+        let error = refusal!(texts, <chrono::NaiveDate, u8>).unwrap();
+        assert!(error.contains("0 to 9999"), "{error}");
+    }
+}
+
+#[test]
+#[should_panic = "10 sorts before 9"]
+fn decimal_keys_have_no_ranges() {
+    let harness = table!(<rust_decimal::Decimal, u8>, [("10", 0)]);
+    harness.state().rows.iter().start("9").count();
+}
+
+#[test]
 fn a_stored_zoned_time_is_read_as_an_instant_in_its_zone() {
     methods! {
         struct Diary {}

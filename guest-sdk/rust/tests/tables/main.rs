@@ -1,7 +1,9 @@
 //! Tables, as an author uses them.
 
 mod calls; // limits, refusals and misuse
+#[macro_use]
 mod conversion; // validation of all rows, and stable values
+mod hidden; // indexes on flattened fields and custom formats
 mod key_types; // prefixes, cursors, and times and enums as keys
 mod keys; // the bytes that all SDKs share
 mod mocks; // types of other crates
