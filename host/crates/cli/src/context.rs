@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Subcommand;
 use coracle_client::Endpoint;
@@ -160,6 +161,10 @@ impl Contexts {
             Self::Select { name } => change(|saved| {
                 saved.find(name)?;
                 saved.selected = Some(name.clone());
+                if let Some(file) = switch_file() {
+                    // The file exists only after a restore.
+                    let _ = fs::remove_file(file);
+                }
                 Ok(())
             }),
             Self::Remove { name } => change(|saved| {
@@ -228,12 +233,63 @@ pub(super) fn free_name(wanted: &str, endpoints: &[String]) -> String {
 
 /// Adds and selects a context. Returns the path of the contexts file.
 pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
+    save(name, context, true)
+}
+
+/// Adds a context, and selects it if `select` is set. Returns the path of the contexts file.
+pub(super) fn save(name: &str, context: Context, select: bool) -> Result<PathBuf, Failure> {
     change(|saved| {
         saved.contexts.insert(name.to_owned(), context);
-        saved.selected = Some(name.to_owned());
+        if select {
+            saved.selected = Some(name.to_owned());
+        }
         Ok(())
     })?;
     Ok(file().unwrap_or_default())
+}
+
+/// Returns the name of the selected context.
+pub(super) fn selected() -> Option<String> {
+    ContextsFile::load(&file()?).ok()?.selected
+}
+
+/// Returns the path of the file that names the context that a restore has selected, followed by the previous context.
+/// The file is separate, because earlier releases reject unknown keys in the contexts file.
+fn switch_file() -> Option<PathBuf> {
+    Some(file()?.with_extension("switched"))
+}
+
+/// Records that a restore has deselected the context `previous`, and warns about it.
+pub(super) fn record_switch(previous: &str) {
+    let Some(current) = selected().filter(|current| current != previous) else {
+        return;
+    };
+    if let Some(file) = switch_file() {
+        // The restore has succeeded, so a failed write only costs the later warnings.
+        let _ = write(&file, &format!("{current}\n{previous}"));
+    }
+    print_switch(&current, previous);
+}
+
+/// Warns if a restore has selected the current context, and the user has not selected a context since.
+pub(super) fn warn_about_switch() {
+    static HAS_CHECKED: AtomicBool = AtomicBool::new(false);
+    // Scripts may parse standard error.
+    if io::stderr().is_terminal()
+        && !HAS_CHECKED.swap(true, Ordering::Relaxed)
+        && let Some(names) = switch_file().and_then(|file| text::read(&file).ok())
+        && let Some((current, previous)) = names.split_once('\n')
+        && selected().as_deref() == Some(current)
+    {
+        print_switch(current, previous);
+    }
+}
+
+fn print_switch(current: &str, previous: &str) {
+    console::message(&format!(
+        "warning: commands go to the restored cluster: confirm with `coracle context select {current}`, or go back \
+         with `coracle context select {previous}`"
+    ));
 }
 
 /// Updates a context's CA certificate. Does nothing if the context has no certificate.

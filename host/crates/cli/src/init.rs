@@ -69,7 +69,7 @@ impl Init {
             Some(token) => init_for(token, dir, cluster, &addresses, "")?,
             None => init(dir, cluster, &addresses, "")?,
         };
-        announce(global, dir, &laid_out, None)
+        announce(global, dir, &laid_out, true, None)
     }
 }
 
@@ -98,11 +98,12 @@ pub(super) fn addresses(
     Ok(addresses)
 }
 
-/// Saves a new cluster as the selected context and prints the next steps. `more` contains additional JSON fields.
+/// Saves a new cluster as a context and prints the next steps. `more` contains additional JSON fields.
 pub(super) fn announce(
     global: &Global,
     dir: &Path,
     laid_out: &LaidOut,
+    select: bool,
     more: Option<serde_json::Value>,
 ) -> Result<(), Failure> {
     let is_local = laid_out
@@ -116,7 +117,7 @@ pub(super) fn announce(
         Some(laid_out.token.clone()),
         Some(laid_out.authority.clone()),
     );
-    let kept = context::add(&laid_out.cluster, context);
+    let kept = context::save(&laid_out.cluster, context, select);
     if global.json() {
         return console::json(&Document {
             nodes,
@@ -144,6 +145,10 @@ pub(super) fn announce(
         false => "next: copy each directory to its machine, and run `coracle start DIR` there",
     });
     match kept {
+        Ok(_) if !select => console::message(&format!(
+            "to use this cluster, add `--context {}` to a command",
+            laid_out.cluster
+        )),
         Ok(_) => console::message(&format!(
             "`coracle` on this machine uses this cluster now (context {})",
             laid_out.cluster

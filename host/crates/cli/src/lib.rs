@@ -312,6 +312,9 @@ impl Global {
             return Ok(self.endpoints.clone());
         }
         if let Some(context) = context::find(self.context.as_deref())? {
+            if self.context.is_none() {
+                context::warn_about_switch();
+            }
             return context.endpoints();
         }
         let default = DEFAULT_ENDPOINT.parse();

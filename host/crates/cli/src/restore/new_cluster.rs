@@ -61,6 +61,9 @@ pub(super) struct Options {
     /// --ca
     #[arg(long, value_name = "FILE", requires = "new_cluster")]
     ca_key: Option<PathBuf>,
+    /// Save the new cluster's context without selecting it, as a recovery drill should
+    #[arg(long, requires = "new_cluster")]
+    keep_context: bool,
 }
 
 impl Options {
@@ -123,7 +126,7 @@ impl Options {
             );
             console::data(&format!("{}\n", console::table(&rows)))?;
         }
-        let more =
+        let mut more =
             json!({ "id": saved.id, "fsms": Vec::from_iter(saved.fsms.keys()), "tokens": tokens });
         if self.ca_key.is_some() {
             // Use a new context name. In a restore drill the old cluster still runs, and its context may hold the only
@@ -132,9 +135,14 @@ impl Options {
             let name = format!("{}-restored", cluster.cluster);
             cluster.cluster = context::free_name(&name, &endpoints);
         }
-        announce(global, dir, &cluster, Some(more))?;
+        more["context"] = json!(cluster.cluster);
+        let previous = context::selected();
+        announce(global, dir, &cluster, !self.keep_context, Some(more))?;
         self.print_advice(&saved, &directory, dir);
         links::warn(&held);
+        if let Some(previous) = previous {
+            context::record_switch(&previous);
+        }
         Ok(())
     }
 
