@@ -53,6 +53,7 @@ fn describe_body(body: Body) -> Content {
                 format!("(preparing tables for plugin {})", short(&plugin))
             }
             MigrationEntry::Step { rows, .. } => format!("(converting up to {rows} rows)"),
+            MigrationEntry::TrackInputs { .. } => "(tracking what migrations read)".into(),
             MigrationEntry::Abort { .. } => "(schema change aborted)".into(),
             MigrationEntry::Release { .. } => "(old tables released)".into(),
         },
@@ -105,7 +106,8 @@ fn describe_link_entry(entry: &LinkEntry) -> String {
         },
         LinkEntry::Accept(request) => format!("request to accept {}", incoming(&request.sender)),
         LinkEntry::Accepted { link, .. } => format!("the receiver has accepted link {link}"),
-        LinkEntry::Receipts { link, receipts, .. } => {
+        LinkEntry::Receipts { link, receipts, .. }
+        | LinkEntry::PriorityReceipts { link, receipts, .. } => {
             let counts = MessageOutcome::ALL.into_iter().filter_map(|outcome| {
                 let count = receipts
                     .iter()

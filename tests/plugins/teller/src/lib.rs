@@ -79,6 +79,12 @@ coracle_guest::methods! {
             }
         }
 
+        /// Sets a timer that is due at once and sends one message.
+        #[command]
+        fn send_later(&mut self, link: String, context: &Context) {
+            context.at(context.time(), "flood", (link, 1));
+        }
+
         #[command]
         fn flood(&mut self, link: String, count: u32, bytes: usize = 0, context: &Context) {
             let arguments = json!({"pad": "x".repeat(bytes)});

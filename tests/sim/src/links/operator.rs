@@ -46,8 +46,13 @@ impl Operator {
             gated: BTreeSet::new(),
         };
         it.directory.features.extend(
-            [Feature::Messages, Feature::Operations, Feature::Progress]
-                .map(|feature| feature.name().into()),
+            [
+                Feature::Messages,
+                Feature::Operations,
+                Feature::Progress,
+                Feature::Safeguards,
+            ]
+            .map(|feature| feature.name().into()),
         );
         let (digest, plugin) = (
             spec(0).plugin,

@@ -328,6 +328,7 @@ impl DirectoryState {
                 .collect(),
             deferring: self.links.deferring_links(group),
             has_progress: self.uses(Feature::Progress),
+            has_safeguards: self.uses(Feature::Safeguards),
             ..Routes::default()
         };
         for (name, link) in self.links_of(group) {

@@ -109,7 +109,7 @@ impl CallApplier<'_> {
         &mut self,
         environment: &Environment,
         founders: &[NodeId],
-        selection: TimerSelection,
+        selection: TimerSelection<'_>,
     ) -> Result<AppliedEntry, StopReason> {
         self.totals.firings += 1;
         let Some((host_state, spec)) = self.replicated.host_state().zip(self.replicated.spec())
@@ -191,9 +191,15 @@ impl CallApplier<'_> {
             LinkEntry::Receipts { .. } => {
                 self.fire_timers(environment, &[], TimerSelection::Answers)?
             }
+            LinkEntry::PriorityReceipts { link, founders, .. } => self.fire_timers(
+                environment,
+                founders,
+                TimerSelection::BlockedAndAnswers { link },
+            )?,
             _ => AppliedEntry::default(),
         };
         if let LinkEntry::Receipts { link, .. }
+        | LinkEntry::PriorityReceipts { link, .. }
         | LinkEntry::Open { link, .. }
         | LinkEntry::OpenHook { link, .. }
         | LinkEntry::Close { link, .. }
@@ -205,6 +211,16 @@ impl CallApplier<'_> {
             match was_full && host_state.queue(link).is_none() {
                 true => host_state.wake(environment, link, &limits),
                 false => host_state.release(environment, link, &limits),
+            }
+            if matches!(
+                entry,
+                LinkEntry::PriorityReceipts {
+                    wakes_commands: true,
+                    ..
+                }
+            ) && host_state.queue(link).is_some_and(|queue| queue.is_full)
+            {
+                host_state.wake_commands(environment, link, &limits);
             }
         }
         // The entry's proposer receives the first verdict.

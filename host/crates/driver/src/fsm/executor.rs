@@ -57,6 +57,12 @@ impl<'a> EntryExecutor<'a> {
         self
     }
 
+    /// See [`SendTracker::has_reserve`].
+    pub(super) fn with_reserve(mut self, has_reserve: bool) -> Self {
+        self.sends.has_reserve = has_reserve;
+        self
+    }
+
     pub(super) fn spent(&self) -> ExecutionCost {
         self.spent
     }

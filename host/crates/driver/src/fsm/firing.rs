@@ -25,19 +25,28 @@ use crate::task::Outcome;
 
 /// Which timers an entry fires.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TimerSelection {
+pub(super) enum TimerSelection<'a> {
     /// All due timers. If `least_step` is set, overdue timers that other timers set are ordered by due time.
     All { least_step: Option<u64> },
     /// Only the timers that deliver answers to sent messages. They fire in the entry that records the receipts, which
     /// saves an entry. Other timers wait for the regular schedule.
     Answers,
+    /// The timers that wait for queue space on `link`, and then the answers.
+    BlockedAndAnswers { link: &'a str },
 }
 
-impl TimerSelection {
+impl<'a> TimerSelection<'a> {
     fn least_step(self) -> Option<u64> {
         match self {
             Self::All { least_step } => least_step,
-            Self::Answers => None,
+            Self::Answers | Self::BlockedAndAnswers { .. } => None,
+        }
+    }
+
+    fn awaited_link(self) -> Option<&'a str> {
+        match self {
+            Self::BlockedAndAnswers { link } => Some(link),
+            Self::All { .. } | Self::Answers => None,
         }
     }
 
@@ -49,7 +58,12 @@ impl TimerSelection {
             MAX_FIRED_TIMERS
         };
         let due = timers.due_at(time).take(scan_limit);
-        due.filter(move |(command, _)| takes_all || answered_link(command).is_some())
+        let due = due.filter(move |(command, _)| takes_all || answered_link(command).is_some());
+        let blocked = self
+            .awaited_link()
+            .into_iter()
+            .flat_map(move |link| timers.blocked_on(link, time));
+        blocked.chain(due)
     }
 }
 
@@ -73,11 +87,12 @@ pub(super) fn fire(
     environment: &Environment,
     (host_state, limits): (&HostState, &Limits),
     members: &Configuration,
-    selection: TimerSelection,
+    selection: TimerSelection<'_>,
     mut originally_fired: Option<FiredTimers>,
 ) -> Result<Effects, StopReason> {
     let mut firing = TimerExecution {
-        executor: EntryExecutor::new(guest, environment, host_state),
+        executor: EntryExecutor::new(guest, environment, host_state)
+            .with_reserve(selection.awaited_link().is_some()),
         limits,
         draft: host_state.draft(limits),
         overdue: OverdueTimers::new(environment.time, selection.least_step()),
@@ -132,7 +147,7 @@ pub(super) fn fire(
 pub(super) fn skip(
     environment: &Environment,
     timers: &Timers,
-    selection: TimerSelection,
+    selection: TimerSelection<'_>,
 ) -> Effects {
     let due = selection
         .due(timers, environment.time)

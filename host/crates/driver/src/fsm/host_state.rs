@@ -321,11 +321,16 @@ impl HostState {
 
     /// Wakes the commands and timers that wait for a link, because its queue has space or was removed.
     pub(super) fn wake(&mut self, entry: &Environment, link: &str, limits: &Limits) {
+        self.wake_commands(entry, link, limits);
+        self.timers.unblock(link);
+    }
+
+    /// Emits the event on which the commands that wait for a link are retried.
+    pub(super) fn wake_commands(&mut self, entry: &Environment, link: &str, limits: &Limits) {
         let topic = format!("{LINK_TOPIC_PREFIX}{link}");
         self.events
             .push((entry.index, entry.time), topic.as_bytes(), b"null");
         self.events.trim(limits.event_bytes);
-        self.timers.unblock(link);
     }
 
     /// Replaces the links with those of a snapshot, and pauses them.

@@ -129,7 +129,10 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Recovery(_)
         | Body::Restore { .. } => true,
         Body::Operation(_) => payload.body.restored_upload().is_some(),
-        Body::Link(entry) => matches!(entry, LinkEntry::Receipts { .. }),
+        Body::Link(entry) => matches!(
+            entry,
+            LinkEntry::Receipts { .. } | LinkEntry::PriorityReceipts { .. }
+        ),
         Body::Migration(entry) => matches!(entry, MigrationEntry::Step { .. }),
         Body::Create(_)
         | Body::CreateFrom { .. }

@@ -30,6 +30,9 @@ pub(super) struct SendTracker<'a> {
     last: BytesByLink,
     /// See [`Body::with_priority`](crate::payload::Body::with_priority).
     pub(super) has_priority: bool,
+    /// Whether the entry fires timers that other calls have overtaken. The first call that sends on a link may then use
+    /// [`ANSWER_RESERVE`], because smaller messages might never leave enough space for it.
+    pub(super) has_reserve: bool,
 }
 
 impl<'a> SendTracker<'a> {
@@ -39,6 +42,7 @@ impl<'a> SendTracker<'a> {
             kept: BytesByLink::new(),
             last: BytesByLink::new(),
             has_priority: false,
+            has_reserve: false,
         }
     }
 
@@ -116,8 +120,12 @@ impl<'a> SendTracker<'a> {
         }
         let earlier = [&self.kept, &self.last].map(|sent| sent.get(link).copied().unwrap_or(0));
         let queued = queue.bytes() + earlier[0] + earlier[1] + bytes;
-        if is_answer {
+        if is_answer || (self.has_reserve && earlier == [0, 0]) {
             return Ok(queued <= limit.saturating_mul(ANSWER_RESERVE));
+        }
+        // These timers fire just before the entry's callbacks, whose answers would otherwise occupy the freed space.
+        if self.has_reserve {
+            return Ok(queued <= limit);
         }
         let answers = self.host_state.timers().answers().get(link);
         let may_overfill = self.has_priority && queue.policy.defers_incoming;

@@ -327,6 +327,23 @@ impl Timers {
         self.blocked.iter()
     }
 
+    /// Iterates over the timers that wait for `link` and are due at `time`, in firing order.
+    pub(super) fn blocked_on(
+        &self,
+        link: &str,
+        time: u64,
+    ) -> impl Iterator<Item = (&Bytes, FiringOrder)> {
+        self.dormant
+            .iter()
+            .take_while(move |(place, _)| place.ready <= time)
+            .filter(move |(_, command)| {
+                self.blocked
+                    .get(*command)
+                    .is_some_and(|awaited| awaited == link)
+            })
+            .map(|(place, command)| (command, *place))
+    }
+
     /// Makes the timers that wait for `link` due again. Other dormant timers are left alone, because they would only
     /// fail again or halt the replica.
     pub(super) fn unblock(&mut self, link: &str) {

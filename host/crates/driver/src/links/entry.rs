@@ -6,7 +6,7 @@
 //! result, the *receipt*. A *held* link is paused until an operator resumes it.
 
 use coracle_contract::MessageAnswer;
-use coracle_proto::Term;
+use coracle_proto::{NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use super::policy::PolicyChange;
@@ -72,6 +72,28 @@ pub enum LinkEntry {
     },
     /// Timers that wait for queue space keep waiting after the next rewind, instead of becoming dormant.
     PrepareRewind,
+    /// Like `Receipts`, but the timers that wait for the queue fire in this entry, before other calls can take the freed
+    /// space. Requires the feature `safeguards`.
+    PriorityReceipts {
+        link: String,
+        generation: u64,
+        term: Term,
+        receipts: Vec<Receipt>,
+        /// Whether to wake the waiting commands, however little the queue has drained.
+        wakes_commands: bool,
+        /// As for [`Body::Timers`](crate::payload::Body::Timers). Consensus fills this in when it proposes the entry.
+        founders: Vec<NodeId>,
+    },
+}
+
+impl LinkEntry {
+    /// Sets the founders of an entry that lists them.
+    pub(crate) fn with_founders(mut self, nodes: Vec<NodeId>) -> Self {
+        if let Self::PriorityReceipts { founders, .. } = &mut self {
+            *founders = nodes;
+        }
+        self
+    }
 }
 
 /// Identifies a link at its receiver. Uses names, which unlike group ids survive a restore.

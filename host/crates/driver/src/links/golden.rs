@@ -199,15 +199,21 @@ pub(crate) fn some_links() -> Links {
     links
 }
 
-#[test]
-fn entries_and_parcels_have_their_golden_bytes() {
-    let names = "Open Accept Accepted Receipts Acknowledge Hold HoldAll Close End Retry DropAnswers CloseIfEmpty";
+/// Checks a file that has only the variants of an earlier release.
+fn check_entries(file: &str, entries: Vec<LinkEntry>) {
+    let names = "Open Accept Accepted Receipts Acknowledge Hold HoldAll Close End Retry DropAnswers CloseIfEmpty \
+         OpenHook SetPolicy PrepareRewind";
     check(
-        "golden/link-entries.v1.hex",
-        &Vec::from_iter(names.split(' ').zip(entries())),
+        file,
+        &Vec::from_iter(names.split(' ').zip(entries)),
         |entry| postcard::to_stdvec(&(1u8, entry)).unwrap(),
         |bytes| postcard::from_bytes(&bytes[1..]).unwrap(),
     );
+}
+
+#[test]
+fn entries_and_parcels_have_their_golden_bytes() {
+    check_entries("golden/link-entries.v1.hex", entries());
     let acknowledge = LinkRequest::Acknowledge {
         sender: sender(),
         generation: 7,
@@ -326,7 +332,17 @@ fn delivery_policies_have_their_golden_bytes() {
         set(changes[0].clone()),
         LinkEntry::PrepareRewind,
     ];
-    check_all("golden/link-entries.v2.hex", [entries(), added].concat());
+    let mut all = [entries(), added].concat();
+    check_entries("golden/link-entries.v2.hex", all.clone());
+    all.push(LinkEntry::PriorityReceipts {
+        link: "d".into(),
+        generation: 7,
+        term: 2,
+        receipts: Vec::new(),
+        wakes_commands: true,
+        founders: vec![coracle_proto::NodeId(3)],
+    });
+    check_all("golden/link-entries.v3.hex", all);
 
     let mut links = some_links();
     assert!(!links.needs_progress());

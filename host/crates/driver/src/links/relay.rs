@@ -8,6 +8,7 @@
 
 mod action;
 mod deliveries;
+mod fairness;
 mod link_relay;
 mod requests;
 mod slot;

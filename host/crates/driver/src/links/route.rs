@@ -25,6 +25,8 @@ pub struct Routes {
     pub deferring: BTreeSet<String>,
     /// Whether the cluster uses the feature `progress`.
     pub has_progress: bool,
+    /// Whether the cluster uses the feature `safeguards`.
+    pub has_safeguards: bool,
 }
 
 /// The permission to send on one link.

@@ -261,6 +261,13 @@ impl Links {
                 generation,
                 term,
                 receipts,
+            }
+            | LinkEntry::PriorityReceipts {
+                link,
+                generation,
+                term,
+                receipts,
+                ..
             } if *term == position.term => {
                 answers = self.settle(link, *generation, receipts);
             }
@@ -335,7 +342,9 @@ impl Links {
                 None => outcome = Outcome::Refused(Vec::new()),
             },
             LinkEntry::PrepareRewind => self.is_rewind_prepared = true,
-            LinkEntry::Receipts { .. } | LinkEntry::DropAnswers { .. } => {}
+            LinkEntry::Receipts { .. }
+            | LinkEntry::PriorityReceipts { .. }
+            | LinkEntry::DropAnswers { .. } => {}
         }
         Settled { outcome, answers }
     }

@@ -15,12 +15,15 @@ use super::{
 };
 use crate::backups::{files, has, ok};
 use crate::disks::{NO_ROOM, restart_with};
-use crate::probe::ANSWER_TIMEOUT;
+use crate::probe::{ANSWER_TIMEOUT, until_watchers};
 use crate::rollback::crash;
 
 /// The bytes of [`HOOK_SECRET`]. No four bytes of it or of [`PATH`] occur elsewhere, so compression does not hide them.
 const KEY: &str = "Qx7Zk2Wv9Jq4XzB5nR8tLm3Y";
 const PATH: &str = "Hv6Kp1Yw8Gz3Fq";
+
+/// The exit code of a call that ends as "not yet".
+const NOT_YET: i32 = 9;
 
 const NEXT_SECRET: &str = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAB";
 
@@ -344,4 +347,57 @@ fn a_leader_that_runs_low_on_disk_space_keeps_serving_until_its_webhook_is_answe
         },
         |leader| matches!(leader, Some(2 | 3)),
     );
+}
+
+#[test]
+fn timers_and_waiting_commands_get_through_a_queue_that_clients_refill() {
+    let (permit, permits) = mpsc::channel();
+    let permits = Mutex::new(permits);
+    let server = HookServer::start(move |_| {
+        let _ended = permits.lock().unwrap().recv();
+        HookResponse::With(200, String::new())
+    });
+    let cluster = hooked(&server, "");
+    ok(&cluster, "feature use safeguards");
+    ok(
+        &cluster,
+        "fsm link bank billing --ordered --queue-bytes 8KiB",
+    );
+    let message = || json!({"link": "billing", "count": 1});
+    let refill = || while command(&cluster, "bank", "flood", message()).is_ok() {};
+    let backlog = || link_when(&cluster, "bank", "billing", |link| link.full).backlog;
+    let deliver = move |cluster: &Cluster, total| {
+        permit.send(()).unwrap();
+        link_when(cluster, "bank", "billing", |link| {
+            link.outcomes["ok"] == total
+        });
+    };
+    refill();
+    let capacity = backlog();
+    has(
+        &super::refused(
+            &cluster,
+            "call bank flood link=billing count=1 --wait 1s",
+            NOT_YET,
+        ),
+        "is full",
+    );
+
+    let bank = cluster.client().fsm("bank").waiting(ANSWER_TIMEOUT);
+    until_watchers(&cluster, 1, 0);
+    let waiter = cluster
+        .runtime()
+        .spawn(async move { bank.command::<Value>("flood", message()).await });
+    until_watchers(&cluster, 1, 1);
+    deliver(&cluster, 1);
+    refill();
+    deliver(&cluster, 2);
+    cluster.run(waiter).unwrap().unwrap();
+
+    ok(&cluster, "call bank send_later link=billing");
+    wait_for_metric(&cluster, "coracle_fsm_dormant_timers", 1);
+    deliver(&cluster, 3);
+    refill();
+    deliver(&cluster, 4);
+    assert_eq!(backlog(), capacity, "the timer takes the freed space");
 }

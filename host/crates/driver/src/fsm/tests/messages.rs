@@ -5,6 +5,7 @@ mod couriers;
 mod deliveries;
 mod drains;
 mod dropped;
+mod fairness;
 mod hooks;
 mod restores;
 mod rollbacks;

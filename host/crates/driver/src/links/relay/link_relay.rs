@@ -11,6 +11,7 @@ use coracle_proto::Instant;
 
 use super::action::{Action, ActionId, Attempt, Drain, PollContext};
 use super::deliveries::{Deliveries, NamedQueue};
+use super::fairness::Fairness;
 use super::requests::HookRequests;
 use super::slot::Proposer;
 use super::window::Window;
@@ -47,6 +48,7 @@ pub(super) struct LinkRelay {
     deliveries: Deliveries,
     requests: HookRequests,
     window: Window,
+    fairness: Fairness,
     /// A leader change would lose knowledge about this hook's requests. Only maintained during a drain.
     pub(super) needs_draining: bool,
     /// The [digest](Routes::hooks) of the hook, as last seen.
@@ -122,7 +124,7 @@ impl LinkRelay {
         };
         // Propose receipts first, because the step may settle messages as `unknown` whose answers are known.
         if let Some(queue) = queue.filter(|queue| queue.state == LinkState::Open) {
-            self.propose_receipts(context, link, queue);
+            self.propose_receipts(context, link, queue, routes);
         }
         if let Some(step) = step {
             self.proposer.propose_step(context, link, step);
@@ -215,7 +217,13 @@ impl LinkRelay {
         }
     }
 
-    fn propose_receipts(&mut self, context: &mut PollContext<'_>, link: &str, queue: &Outgoing) {
+    fn propose_receipts(
+        &mut self,
+        context: &mut PollContext<'_>,
+        link: &str,
+        queue: &Outgoing,
+        routes: &Routes,
+    ) {
         self.forget_settled(queue);
         if self.answers.is_empty() {
             return;
@@ -243,11 +251,22 @@ impl LinkRelay {
                 break;
             }
         }
-        let entry = LinkEntry::Receipts {
-            link: link.to_owned(),
-            generation: self.generation,
-            term: context.term,
-            receipts,
+        let (link, generation, term) = (link.to_owned(), self.generation, context.term);
+        let entry = match routes.has_safeguards && self.fairness.take_priority(queue) {
+            true => LinkEntry::PriorityReceipts {
+                link,
+                generation,
+                term,
+                receipts,
+                wakes_commands: self.fairness.take_wakeup(context.now),
+                founders: Vec::new(),
+            },
+            false => LinkEntry::Receipts {
+                link,
+                generation,
+                term,
+                receipts,
+            },
         };
         context.actions.push(Action::Propose { ticket, entry });
     }

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use coracle_contract::MachineSpec;
-use coracle_proto::{Entry, EntryKind, GroupId, Index, Instant, LogId};
+use coracle_proto::{Entry, EntryKind, GroupId, Index, Instant, LogId, NodeId};
 
 use super::super::queue::CommandQueue;
 use super::Turn;
@@ -21,6 +21,7 @@ use super::timer_scheduler::TimerScheduler;
 use super::write_pause::WritePause;
 use crate::Proposal;
 use crate::directory::DirectoryCommand;
+use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::payload::{self, Body, encode_host};
 use crate::task::{NotApplied, WaiterId};
@@ -222,12 +223,7 @@ impl Proposals {
         {
             return None;
         }
-        let first =
-            Some(replica.raft.configuration()).filter(|configuration| configuration.index == 0);
-        let voters = first
-            .into_iter()
-            .flat_map(|configuration| &configuration.voters);
-        let founders = voters.map(|voter| voter.node).collect();
+        let founders = founders_of(replica);
         let entry = match turn.shared.orders_timers {
             true => Body::OrderedTimers {
                 founders,
@@ -270,9 +266,17 @@ impl Proposals {
     }
 
     /// Encodes a host entry with its timestamp and random seed.
-    pub(super) fn encode_host_entry(&self, turn: &mut Turn<'_>, entry: &Body) -> Bytes {
+    pub(super) fn encode_host_entry(
+        &self,
+        replica: &Replica,
+        turn: &mut Turn<'_>,
+        entry: &Body,
+    ) -> Bytes {
         let entry = match entry {
             Body::Rewind if turn.shared.orders_timers => &Body::RewindWithHooks,
+            Body::Link(receipts @ LinkEntry::PriorityReceipts { .. }) => {
+                &Body::Link(receipts.clone().with_founders(founders_of(replica)))
+            }
             entry => entry,
         };
         let time = match entry {
@@ -320,4 +324,13 @@ impl Proposals {
         replica.health.suspended = Some(reason.clone());
         self.refuse_queued(turn, &NotApplied::Suspended { reason });
     }
+}
+
+/// Returns the group's initial members, or nothing if its log has changed them.
+fn founders_of(replica: &Replica) -> Vec<NodeId> {
+    let first = Some(replica.raft.configuration()).filter(|configuration| configuration.index == 0);
+    let voters = first
+        .into_iter()
+        .flat_map(|configuration| &configuration.voters);
+    voters.map(|voter| voter.node).collect()
 }

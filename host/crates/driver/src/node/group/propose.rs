@@ -138,7 +138,7 @@ impl Group {
         let calls_plugin = matches!(
             entry,
             Body::Commands(_)
-                | Body::Link(LinkEntry::Receipts { .. })
+                | Body::Link(LinkEntry::Receipts { .. } | LinkEntry::PriorityReceipts { .. })
                 | Body::Migration(MigrationEntry::Step { .. })
         );
         if calls_plugin && self.proposals.timestamp(&self.replica, turn).is_none() {
@@ -160,7 +160,7 @@ impl Group {
         turn: &mut Turn<'_>,
         entry: &Body,
     ) -> Option<ProposalResult> {
-        let payload = self.proposals.encode_host_entry(turn, entry);
+        let payload = self.proposals.encode_host_entry(&self.replica, turn, entry);
         self.propose(turn, payload)
     }
 

@@ -117,6 +117,26 @@ fn deliveries_and_receipts_are_refused_for_such_a_clock_too() {
 }
 
 #[test]
+fn receipts_that_fire_waiting_timers_list_the_founders() {
+    let entry = Body::Link(LinkEntry::PriorityReceipts {
+        link: "out".into(),
+        generation: 1,
+        term: 1,
+        receipts: Vec::new(),
+        wakes_commands: false,
+        founders: Vec::new(),
+    });
+    let out = Bench::leading().turn([Event::ProposeHost {
+        group: GROUP,
+        entry,
+        waiter: None,
+    }]);
+    assert!(
+        matches!(&bodies(&out)[..], [Body::Link(LinkEntry::PriorityReceipts { founders, .. })] if !founders.is_empty())
+    );
+}
+
+#[test]
 fn a_leader_stamps_its_own_time_again_once_that_was_brought_back() {
     let mut bench = Bench::leading();
     let noon = bench.wall;

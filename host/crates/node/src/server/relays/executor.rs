@@ -221,7 +221,7 @@ impl RelayExecutor {
                 }
             }
             // The count is zero because the worker charges for the callbacks that the receipts trigger.
-            LinkEntry::Receipts { receipts, .. } => {
+            LinkEntry::Receipts { receipts, .. } | LinkEntry::PriorityReceipts { receipts, .. } => {
                 let log_bytes = Some(receipts.iter().map(|receipt| receipt.answer.size()).sum());
                 self.throttle
                     .wait(

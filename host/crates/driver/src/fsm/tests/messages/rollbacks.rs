@@ -8,7 +8,7 @@ use super::*;
 use crate::links::PolicyChange;
 use crate::rollback::{Rollback, StateAfter};
 
-fn replay(rig: &mut Rig) {
+pub(super) fn replay(rig: &mut Rig) {
     let store = Arc::default();
     let saved = rerun_in(rig, "sound", &store).save().unwrap();
     store.copy_to(&rig.snapshots);
