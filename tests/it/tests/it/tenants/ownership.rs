@@ -170,6 +170,12 @@ fn an_upload_belongs_to_the_tenants_that_have_sent_all_of_it() {
 }
 
 #[test]
+fn the_first_token_is_listed_before_all_founders_have_started() {
+    let cluster = Cluster::start_without_features();
+    assert_eq!(json(&cluster, "token list")["access"][0]["role"], "admin");
+}
+
+#[test]
 fn a_node_that_starts_in_isolation_accepts_the_first_token_only_until_it_is_revoked() {
     let mut cluster = Cluster::start(2);
     let isolate = |cluster: &mut Cluster| {

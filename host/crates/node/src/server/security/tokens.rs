@@ -209,6 +209,7 @@ impl Tokens {
             return Err(error.with_hint("see `coracle token list`"));
         };
         let command = DirectoryCommand::RevokeAccess { digest: *digest };
+        self.tokenless.founded(deadline).await?;
         self.router.enact(command, deadline).await?;
         Ok(AccessRevoked { id })
     }
@@ -260,6 +261,10 @@ impl Tokens {
         self.router.catch_up(deadline).await?;
         let all = caller.access.allows(Role::Admin, &Scope::Cluster);
         let directory = self.cluster.directory();
+        // A new cluster accepts its first token before registering it, which has to wait for all founders.
+        if directory.access.is_empty() && caller.token != Caller::LOCAL {
+            return Ok(vec![(caller.token, AccessToken::first())]);
+        }
         let tokens = directory.access.iter().filter(|(digest, token)| {
             all || **digest == caller.token || token.parent == Some(caller.token)
         });
