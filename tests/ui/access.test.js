@@ -173,6 +173,17 @@ test("a tenant is made, changed and removed, but never overwritten", async (t) =
   await ui.row("bakery").waitFor({ state: "detached" });
 });
 
+test("a dialog does not undo a newer change of the quotas", async (t) => {
+  await cluster.request("PUT", "/v1/tenants/dairy", { quotas: { fsms: 1 } });
+  t.after(() => cluster.request("DELETE", "/v1/tenants/dairy"));
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("tenants");
+  await ui.press("Quotas", ui.row("dairy"));
+  await cluster.request("PUT", "/v1/tenants/dairy", { quotas: { fsms: 2 } });
+  await ui.press("Save");
+  await ui.sees(/has changed this setting/);
+});
+
 test("the theme follows the system until the other is chosen", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   const colour = () => ui.page.evaluate(() => getComputedStyle(document.body).backgroundColor);

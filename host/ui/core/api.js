@@ -61,7 +61,7 @@ export const get = (url, signal) => send("GET", url, undefined, { signal, second
  * @returns {Promise<Answer>}
  */
 export async function send(method, url, body, options = {}) {
-  const headers = body && { "Content-Type": "application/json" };
+  const headers = { ...(body && { "Content-Type": "application/json" }), ...options.headers };
   const response = await request(method, url, body && stringify(body), { ...options, headers });
   return /** @type {Answer} */ (parse(await response.text()));
 }

@@ -6,6 +6,7 @@ import { get, hasCode, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { bytes, compact } from "../core/format.js";
 import { hasClusterRole } from "../core/session.js";
+import { sha256 } from "../core/sha256.js";
 import { heading, meter } from "../parts/blocks.js";
 import { confirmDialog, button, field } from "../parts/controls.js";
 import { liveTable } from "../parts/table.js";
@@ -101,9 +102,16 @@ function edit(tenant) {
       throw new Error(`${name.value} already exists. Change its quotas in the list.`);
     }
     const given = inputs.filter((input) => input.value).map((input) => [input.name, BigInt(input.value)]);
-    await send("PUT", url, { quotas: Object.fromEntries(given) });
+    const headers = { "Coracle-Expected": tenant ? digestOfQuotas(tenant) : "none" };
+    await send("PUT", url, { quotas: Object.fromEntries(given) }, { headers });
     return `Saved ${name.value}.`;
   });
+}
+
+/** Identifies the quotas in a dialog, so that saving it cannot undo a newer change. @param {Tenant} tenant */
+function digestOfQuotas({ quotas }) {
+  const entries = Object.entries(quotas).map(([quota, limit]) => `${quota}=${limit}`);
+  return sha256(new TextEncoder().encode(entries.sort().join(",")));
 }
 
 /** @param {Tenant} tenant */

@@ -11,6 +11,7 @@ mod build;
 mod call;
 mod calls;
 mod client;
+mod conditional;
 mod config;
 mod console;
 mod context;

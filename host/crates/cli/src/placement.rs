@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use coracle_client::{
-    Client, ClusterPlacement, FsmReplicas, RemainingReplicas, ReplicaMove, ReplicaRule,
+    Client, ClientError, ClusterPlacement, Expected, FsmReplicas, RemainingReplicas, ReplicaMove,
+    ReplicaRule,
 };
 use coracle_driver::directory::MAX_REPLICAS;
 
 use super::failure::for_admin;
-use super::{Failure, Global, console, times};
+use super::{Failure, Global, conditional, console, times};
 
 /// The maximum number of fsms listed on one line. JSON output lists all fsms.
 const MAX_NAMED_FSMS: usize = 20;
@@ -80,10 +81,15 @@ fn or_none<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<OrNone
 impl Placement {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
-        let found = client.placement().await;
         let placement = match self {
-            Self::Set(set) => set.change(&client, &found.map_err(for_admin)?).await?,
-            Self::Show => found?,
+            Self::Set(set) => {
+                let attempt = async || {
+                    let before = client.placement().await.map_err(for_admin)?;
+                    Ok(set.change(&client, &before).await)
+                };
+                conditional::retry(attempt).await?
+            }
+            Self::Show => client.placement().await?,
         };
         match self {
             _ if global.json() => console::json(&placement),
@@ -98,17 +104,21 @@ impl Set {
         &self,
         client: &Client,
         before: &ClusterPlacement,
-    ) -> Result<ClusterPlacement, Failure> {
+    ) -> Result<ClusterPlacement, ClientError> {
         if let Some(tenant) = &self.tenant {
-            let rule = self.apply_to(before.tenants.get(tenant).copied().unwrap_or_default());
-            return Ok(client.set_tenant_placement(tenant, rule).await?);
+            let rule = before.tenants.get(tenant).copied().unwrap_or_default();
+            let expected = Expected::placement(rule, None);
+            return client
+                .set_tenant_placement_if(tenant, self.apply_to(rule), expected)
+                .await;
         }
+        let expected = Expected::placement(before.rule, before.replace_after_seconds);
         let seconds = self
             .replace_after
             .map_or(before.replace_after_seconds, |given| given.0);
-        Ok(client
-            .set_placement(self.apply_to(before.rule), seconds)
-            .await?)
+        client
+            .set_placement_if(self.apply_to(before.rule), seconds, expected)
+            .await
     }
 
     fn apply_to(&self, mut rule: ReplicaRule) -> ReplicaRule {

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
-use coracle_client::{Client, Code, SetSigners, SetTenant, TenantInfo, TenantList};
+use coracle_client::{
+    Client, ClientError, Code, Expected, SetSigners, SetTenant, TenantInfo, TenantList,
+};
 use coracle_contract::Limits;
 
 use super::failure::Exit;
 use super::links::hosts::Hosts;
-use super::{Failure, Global, console};
+use super::{Failure, Global, conditional, console};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Tenant {
@@ -88,25 +90,13 @@ impl Tenant {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         match self {
-            Self::Create(change) => {
-                let name = &change.name;
-                match client.get_tenant(name).await {
-                    Err(error) if error.code() == Some(Code::NotFound) => {}
-                    Err(error) => return Err(error.into()),
-                    Ok(_) => {
-                        let text = format!(
-                            "tenant {name} already exists; change its quotas with `coracle tenant quota`"
-                        );
-                        return Err(Failure::new(Exit::Conflict, text));
-                    }
-                }
-                let made = change.merge_into(&client, BTreeMap::new()).await?;
-                print(vec![made], global, true)
-            }
+            Self::Create(change) => print(vec![change.create(&client).await?], global, true),
             Self::Quota(change) => {
-                let before = client.get_tenant(&change.name).await?;
-                let changed = change.merge_into(&client, before.quotas).await?;
-                print(vec![changed], global, true)
+                let attempt = async || {
+                    let before = client.get_tenant(&change.name).await?;
+                    Ok(change.merge_into(&client, Some(before.quotas)).await)
+                };
+                print(vec![conditional::retry(attempt).await?], global, true)
             }
             Self::List => list(client.list_tenants().await?, global),
             Self::Show { name } | Self::Usage { name: Some(name) } => {
@@ -135,20 +125,43 @@ impl Tenant {
 }
 
 impl Change {
-    /// Merges the given quotas into `quotas` and stores the result in the cluster.
+    async fn create(&self, client: &Client) -> Result<TenantInfo, Failure> {
+        let name = &self.name;
+        // Older nodes ignore the request's condition, so look the tenant up first.
+        match client.get_tenant(name).await {
+            Err(error) if error.code() == Some(Code::NotFound) => {
+                match self.merge_into(client, None).await {
+                    Err(error) if conditional::is_changed(&error) => {}
+                    created => return Ok(created?),
+                }
+            }
+            Err(error) => return Err(error.into()),
+            Ok(_) => {}
+        }
+        let text =
+            format!("tenant {name} already exists; change its quotas with `coracle tenant quota`");
+        Err(Failure::new(Exit::Conflict, text))
+    }
+
+    /// Merges the given quotas into `current`, which is `None` for a new tenant, and stores the result in the cluster.
     async fn merge_into(
         &self,
         client: &Client,
-        mut quotas: BTreeMap<String, u64>,
-    ) -> Result<TenantInfo, Failure> {
+        current: Option<BTreeMap<String, u64>>,
+    ) -> Result<TenantInfo, ClientError> {
+        let expected = current.as_ref().map_or(Expected::ABSENT, Expected::quotas);
+        let mut quotas = current.unwrap_or_default();
         for (quota, maximum) in &self.quotas {
             match maximum {
                 Some(maximum) => quotas.insert(quota.clone(), *maximum),
                 None => quotas.remove(quota),
             };
         }
-        quota_warnings(&quotas).for_each(|warning| console::message(&warning));
-        Ok(client.set_tenant(&self.name, &SetTenant { quotas }).await?)
+        let stored = client
+            .set_tenant_if(&self.name, &SetTenant { quotas }, expected)
+            .await?;
+        quota_warnings(&stored.quotas).for_each(|warning| console::message(&warning));
+        Ok(stored)
     }
 }
 

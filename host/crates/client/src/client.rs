@@ -5,6 +5,7 @@ mod authority;
 mod backups;
 mod body;
 mod collect;
+mod conditional;
 mod connect;
 pub(crate) mod console;
 mod decode;

@@ -26,6 +26,9 @@ pub const TIMEOUT: &str = "coracle-timeout";
 /// Request: how long the node retries a call whose method returns "not yet", e.g. `30s`.
 pub const WAIT: &str = "coracle-wait";
 
+/// Request that replaces a setting: the [`Expected`](crate::Expected) current value.
+pub const EXPECTED: &str = "coracle-expected";
+
 /// Response to a batch: the session id. Request: the session to resume.
 pub const SESSION: &str = "coracle-session";
 /// Request that resumes a session: the number of leading commands omitted from the body.

@@ -49,6 +49,7 @@ mod endpoint;
 mod error;
 mod event;
 mod exact;
+mod expected;
 mod former;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/client.rs"]
@@ -100,6 +101,7 @@ pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{AttemptError, ClientError};
 pub use event::{Event, EventFilter, EventKind, Happening, InvalidKind};
 pub use exact::Exact;
+pub use expected::Expected;
 #[allow(
     deprecated,
     reason = "exported for compatibility with earlier releases"

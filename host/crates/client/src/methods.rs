@@ -23,6 +23,8 @@ pub mod exact_code {
     pub const UPGRADE_PENDING: &str = "upgrade-pending";
     /// The cluster cannot enable the feature `operations`, because a node is down or runs an earlier release.
     pub const NO_OPERATIONS: &str = "no-operations";
+    /// A setting does not have the [`Expected`](crate::Expected) value.
+    pub const SETTING_CHANGED: &str = "setting-changed";
 }
 
 /// An event of an fsm.

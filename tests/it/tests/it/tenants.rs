@@ -1,5 +1,6 @@
 //! Tests tenant isolation and quotas on real nodes.
 
+mod concurrent;
 mod functions;
 mod ownership;
 mod storage;

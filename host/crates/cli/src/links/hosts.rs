@@ -1,12 +1,12 @@
 //! `coracle tenant hooks`: manages the hosts that a tenant's webhooks may contact.
 
 use clap::Args;
-use coracle_client::Client;
+use coracle_client::{Client, Expected};
 use coracle_contract::printable;
 use coracle_driver::directory::HookHost;
 
 use crate::failure::Exit;
-use crate::{Failure, Global, console};
+use crate::{Failure, Global, conditional, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -31,11 +31,16 @@ pub(crate) struct Hosts {
 impl Hosts {
     pub(crate) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let name = &self.name;
-        let mut list = client.hook_hosts(name).await?;
-        if !self.allow.is_empty() || !self.remove.is_empty() {
+        let attempt = async || {
+            let mut list = client.hook_hosts(name).await?;
+            let expected = Expected::hook_hosts(&list);
             self.change(&mut list.hosts)?;
-            list = client.set_hook_hosts(name, &list).await?;
-        }
+            Ok(client.set_hook_hosts_if(name, &list, expected).await)
+        };
+        let list = match self.allow.is_empty() && self.remove.is_empty() {
+            true => client.hook_hosts(name).await?,
+            false => conditional::retry(attempt).await?,
+        };
         if global.json() {
             return console::json(&list);
         }

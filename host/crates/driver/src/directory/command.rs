@@ -193,6 +193,13 @@ pub enum DirectoryCommand {
     Ownership(OwnershipStep),
     /// Advances a recovery. Requires the feature `operations`.
     Recovery(RecoveryStep),
+    /// Replaces a setting, unless it has changed since it was read. Requires the feature `safeguards`.
+    CompareAndSet {
+        /// The encoded result of [`current_setting`](super::DirectoryState::current_setting).
+        expected: Option<Vec<u8>>,
+        /// The command that replaces the setting. It is encoded so that decoding cannot recurse.
+        command: Vec<u8>,
+    },
 }
 
 impl DirectoryCommand {

@@ -240,6 +240,10 @@ fn commands() -> Vec<DirectoryCommand> {
             created: Some(300),
         }),
         DirectoryCommand::Recovery(crate::recovery::RecoveryStep::RequireBackupReview),
+        DirectoryCommand::CompareAndSet {
+            expected: Some(vec![7]),
+            command: vec![8, 9],
+        },
     ]
 }
 
@@ -382,6 +386,7 @@ fn refusals() -> Vec<Refusal> {
         },
         Refusal::Link(LinkRefusal::BadQueueBytes { bytes: 300 }),
         Refusal::Operation(crate::operations::OperationRefusal::Unknown { id: 300 }),
+        Refusal::SettingChanged,
     ]
 }
 
@@ -456,7 +461,7 @@ fn state() -> DirectoryState {
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v9.hex",
+        "golden/directory-commands.v10.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
@@ -475,15 +480,17 @@ fn the_commands_of_earlier_releases_are_written_as_before() {
         "golden/directory-commands.v6.hex",
         "golden/directory-commands.v7.hex",
         "golden/directory-commands.v8.hex",
+        "golden/directory-commands.v9.hex",
     ] {
-        assert!(kept("golden/directory-commands.v9.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-commands.v10.hex").starts_with(&kept(before)));
     }
     for before in [
         "golden/directory-refusals.v1.hex",
         "golden/directory-refusals.v2.hex",
         "golden/directory-refusals.v3.hex",
+        "golden/directory-refusals.v4.hex",
     ] {
-        assert!(kept("golden/directory-refusals.v4.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-refusals.v5.hex").starts_with(&kept(before)));
     }
 }
 
@@ -533,7 +540,7 @@ fn a_state_with_a_feature_in_use_has_its_golden_bytes() {
 #[test]
 fn every_refusal_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-refusals.v4.hex",
+        "golden/directory-refusals.v5.hex",
         refusals(),
         Refusal::encode,
         |bytes| Refusal::decode(bytes).ok_or("it is none"),

@@ -9,6 +9,7 @@ mod audit_records;
 mod authority;
 mod backups;
 mod command;
+mod compare_and_set;
 mod fsm;
 mod fsms;
 mod history;

@@ -222,6 +222,10 @@ pub enum Refusal {
     Link(#[from] LinkRefusal),
     #[error(transparent)]
     Operation(#[from] OperationRefusal),
+    #[error(
+        "another request has changed this setting since you read it: read it again, and repeat your change"
+    )]
+    SettingChanged,
 }
 
 impl Refusal {

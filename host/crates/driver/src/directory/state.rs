@@ -222,6 +222,9 @@ impl DirectoryState {
             C::Recovery(step) => RecoveryRecorder::new(self).apply(index, time, step),
             C::Operation(step) => Coordinator::new(self).apply((index, time), step),
             C::Ownership(step) => self.step_ownership(index, time, step),
+            C::CompareAndSet { expected, command } => {
+                self.compare_and_set((index, time), expected.as_deref(), &command)
+            }
             C::SetFsmPlugin { group, plugin } => FsmUpdater::new(self).set_plugin(group, plugin),
             C::RetireFsm { name } => FsmLifecycle::new(self).retire(name),
             C::DropFsm { group } => FsmLifecycle::new(self).drop_fsm(group),

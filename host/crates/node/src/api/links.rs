@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use coracle_client::{FsmLinks, HookHosts, SetLink};
+use coracle_client::{Expected, FsmLinks, HookHosts, SetLink};
 use tokio::time::Instant;
 
 use super::service::not_served;
@@ -82,6 +82,17 @@ pub trait LinkService: Send + Sync {
         self: Arc<Self>,
         tenant: String,
         hosts: HookHosts,
+        deadline: Instant,
+    ) -> Future<HookHosts> {
+        not_served()
+    }
+
+    /// Like `set_hook_hosts`, if the setting has the `expected` value.
+    fn set_hook_hosts_if(
+        self: Arc<Self>,
+        tenant: String,
+        hosts: HookHosts,
+        expected: Expected,
         deadline: Instant,
     ) -> Future<HookHosts> {
         not_served()

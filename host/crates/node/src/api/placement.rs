@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use coracle_client::{
-    ClusterPlacement, CreateFsm, CreateOptions, FsmInfo, FsmReplicas, FsmsCreated, ReplicaRule,
+    ClusterPlacement, CreateFsm, CreateOptions, Expected, FsmInfo, FsmReplicas, FsmsCreated,
+    ReplicaRule,
 };
 use tokio::time::Instant;
 
@@ -66,11 +67,33 @@ pub trait PlacementService: Send + Sync {
         not_served()
     }
 
+    /// Like `set_cluster_rule`, if the setting has the `expected` value.
+    fn set_cluster_rule_if(
+        self: Arc<Self>,
+        rule: ReplicaRule,
+        replace_after: Option<u64>,
+        expected: Expected,
+        deadline: Instant,
+    ) -> Future<ClusterPlacement> {
+        not_served()
+    }
+
     /// Replaces a tenant's rule.
     fn set_tenant_rule(
         self: Arc<Self>,
         tenant: String,
         rule: ReplicaRule,
+        deadline: Instant,
+    ) -> Future<ClusterPlacement> {
+        not_served()
+    }
+
+    /// Like `set_tenant_rule`, if the setting has the `expected` value.
+    fn set_tenant_rule_if(
+        self: Arc<Self>,
+        tenant: String,
+        rule: ReplicaRule,
+        expected: Expected,
         deadline: Instant,
     ) -> Future<ClusterPlacement> {
         not_served()

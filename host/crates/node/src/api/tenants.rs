@@ -3,7 +3,9 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use coracle_client::{RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+use coracle_client::{
+    Expected, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
+};
 use tokio::time::Instant;
 
 use super::service::not_served;
@@ -33,6 +35,17 @@ pub trait TenantService: Send + Sync {
         self: Arc<Self>,
         name: String,
         tenant: SetTenant,
+        deadline: Instant,
+    ) -> Future<TenantInfo> {
+        not_served()
+    }
+
+    /// Like `set_tenant`, if the setting has the `expected` value.
+    fn set_tenant_if(
+        self: Arc<Self>,
+        name: String,
+        tenant: SetTenant,
+        expected: Expected,
         deadline: Instant,
     ) -> Future<TenantInfo> {
         not_served()

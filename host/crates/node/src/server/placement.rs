@@ -7,7 +7,9 @@ pub(super) mod rollback_data;
 
 use std::sync::Arc;
 
-use coracle_client::{ClusterPlacement, Code, FsmReplicas, NodeCapacity, ReplicaMove, ReplicaRule};
+use coracle_client::{
+    ClusterPlacement, Code, Expected, FsmReplicas, NodeCapacity, ReplicaMove, ReplicaRule,
+};
 use coracle_driver::directory::{
     self, DirectoryCommand, DirectoryState, Fsm, PlacementStep, Role, Scope, tenant_of,
 };
@@ -81,6 +83,7 @@ impl Placements {
                 count,
                 by_admin,
             },
+            None,
             deadline,
         )
         .await?;
@@ -91,6 +94,7 @@ impl Placements {
         &self,
         rule: ReplicaRule,
         replace_after_seconds: Option<u64>,
+        expected: Option<Expected>,
         deadline: Instant,
     ) -> Result<ClusterPlacement, Failure> {
         let rule = rule_from_api(rule);
@@ -99,6 +103,7 @@ impl Placements {
                 rule,
                 replace_after_seconds,
             },
+            expected,
             deadline,
         )
         .await?;
@@ -109,12 +114,17 @@ impl Placements {
         &self,
         tenant: String,
         rule: ReplicaRule,
+        expected: Option<Expected>,
         deadline: Instant,
     ) -> Result<ClusterPlacement, Failure> {
         let rule = rule_from_api(rule);
         self.router.catch_up(deadline).await?;
-        self.record(PlacementStep::SetTenantRule { tenant, rule }, deadline)
-            .await?;
+        self.record(
+            PlacementStep::SetTenantRule { tenant, rule },
+            expected,
+            deadline,
+        )
+        .await?;
         Ok(self.survey(deadline).await)
     }
 
@@ -163,13 +173,19 @@ impl Placements {
         all
     }
 
-    async fn record(&self, step: PlacementStep, deadline: Instant) -> Result<(), Failure> {
+    async fn record(
+        &self,
+        step: PlacementStep,
+        expected: Option<Expected>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
         let command = DirectoryCommand::Placement(step);
         // Validate first: a rejected command must not enable the feature, which would prevent a downgrade.
         let mut trial = DirectoryState::clone(&self.cluster.directory());
         trial
             .apply(0, 0, command.clone())
             .map_err(FailureKind::Directory)?;
+        let command = self.router.conditional(command, expected, deadline).await?;
         self.features
             .use_feature_soon(Feature::Placement, deadline)
             .await?;

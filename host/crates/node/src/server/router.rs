@@ -4,6 +4,7 @@
 //! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0. A
 //! *read point* is a commit index at which the leader confirmed its leadership (Raft's read index).
 
+mod conditional;
 mod remote;
 mod retry;
 

@@ -22,10 +22,10 @@ use coracle_client::{
 };
 use coracle_client::{AvailabilityList, BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
+use coracle_client::{Expected, FsmLinks, HookHosts, SetLink};
 use coracle_client::{
     FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, UpgradeStatus, Way,
 };
-use coracle_client::{FsmLinks, HookHosts, SetLink};
 use coracle_client::{FsmRecovery, FsmTimers, SlowCommands};
 use coracle_client::{OperationInfo, OperationList, RestoreFsms};
 use coracle_contract::Digest;
@@ -269,9 +269,15 @@ impl PlacementService for Services {
             = placements.set_replicas(caller, name, count, deadline);
         fn overview(deadline: Instant) -> ClusterPlacement = placements.overview(deadline);
         fn set_cluster_rule(rule: ReplicaRule, replace_after: Option<u64>, deadline: Instant) -> ClusterPlacement
-            = placements.set_cluster_rule(rule, replace_after, deadline);
+            = placements.set_cluster_rule(rule, replace_after, None, deadline);
+        fn set_cluster_rule_if(rule: ReplicaRule, replace_after: Option<u64>, expected: Expected, deadline: Instant)
+            -> ClusterPlacement
+            = placements.set_cluster_rule(rule, replace_after, Some(expected), deadline);
         fn set_tenant_rule(tenant: String, rule: ReplicaRule, deadline: Instant) -> ClusterPlacement
-            = placements.set_tenant_rule(tenant, rule, deadline);
+            = placements.set_tenant_rule(tenant, rule, None, deadline);
+        fn set_tenant_rule_if(tenant: String, rule: ReplicaRule, expected: Expected, deadline: Instant)
+            -> ClusterPlacement
+            = placements.set_tenant_rule(tenant, rule, Some(expected), deadline);
     }
 }
 
@@ -290,7 +296,9 @@ impl LinkService for Services {
             = links.drop_answers(LinkName::new(&fsm, &link), deadline);
         fn hook_hosts(tenant: String, deadline: Instant) -> HookHosts = tenants.hook_hosts(&tenant, deadline);
         fn set_hook_hosts(tenant: String, hosts: HookHosts, deadline: Instant) -> HookHosts
-            = tenants.set_hook_hosts(&tenant, &hosts, deadline);
+            = tenants.set_hook_hosts(&tenant, &hosts, None, deadline);
+        fn set_hook_hosts_if(tenant: String, hosts: HookHosts, expected: Expected, deadline: Instant) -> HookHosts
+            = tenants.set_hook_hosts(&tenant, &hosts, Some(expected), deadline);
     }
 }
 
@@ -457,7 +465,9 @@ impl AccessService for Services {
 impl TenantService for Services {
     serve! {
         fn set_tenant(name: String, tenant: SetTenant, deadline: Instant) -> TenantInfo
-            = tenants.set(name, tenant, deadline);
+            = tenants.set(name, tenant, None, deadline);
+        fn set_tenant_if(name: String, tenant: SetTenant, expected: Expected, deadline: Instant) -> TenantInfo
+            = tenants.set(name, tenant, Some(expected), deadline);
         fn restore_tenant(name: String, saved: RestoreTenant, deadline: Instant) -> TenantInfo
             = tenants.restore(name, saved, deadline);
         fn set_signers(name: String, signers: SetSigners, deadline: Instant) -> TenantInfo

@@ -96,6 +96,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "setHookHosts",
             "Replaces the hosts that a tenant's webhooks may call.",
         )
+        .headers(&[header::EXPECTED])
         .json_body::<HookHosts>()
         .with_settings_limit(),
     ];
@@ -214,7 +215,11 @@ async fn set_hook_hosts(
 ) -> Result<Json<HookHosts>, ApiError> {
     let (tenant, time) = (tenants::tenant_name(name)?, api.time(&headers)?);
     let service = api.service().links();
-    let hosts = service.set_hook_hosts(tenant, request::json(&body)?, time.deadline());
+    let wanted = request::json(&body)?;
+    let hosts = match request::expected(&headers)? {
+        Some(expected) => service.set_hook_hosts_if(tenant, wanted, expected, time.deadline()),
+        None => service.set_hook_hosts(tenant, wanted, time.deadline()),
+    };
     time.act(hosts).await.map(Json)
 }
 

@@ -186,6 +186,7 @@ pub(super) fn header_parameter(name: &str) -> Value {
         header::CONSISTENCY => {
             json!({ "type": "string", "enum": ["linearizable", "leader", "lease", "stale"] })
         }
+        header::EXPECTED => json!({ "type": "string", "pattern": "^(none|[0-9a-f]{64})$" }),
         header::FIRST_ATTEMPT => json!({ "type": "string", "enum": ["true"] }),
         header::IDEMPOTENCY_KEY => json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }),
         header::SESSION => {

@@ -38,7 +38,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setPlacement",
             "Replaces the cluster's rule for replica counts.",
         )
-        .json_body::<SetPlacement>()
+        .headers(&[header::EXPECTED])
+.json_body::<SetPlacement>()
         .json_response::<ClusterPlacement>(),
         put(
             CLUSTER_ADMIN,
@@ -47,7 +48,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setTenantPlacement",
             "Replaces a tenant's rule for replica counts.",
         )
-        .json_body::<SetPlacement>()
+        .headers(&[header::EXPECTED])
+.json_body::<SetPlacement>()
         .json_response::<ClusterPlacement>(),
         get(
             READ,
@@ -150,8 +152,11 @@ async fn set_cluster_rule(
             "replace_after_seconds must be at least 1; omit it to disable automatic replacement";
         return Err(bad_request(words.into()));
     }
-    let set =
-        service.set_cluster_rule(wanted.rule(), wanted.replace_after_seconds, time.deadline());
+    let (rule, seconds) = (wanted.rule(), wanted.replace_after_seconds);
+    let set = match request::expected(&headers)? {
+        Some(expected) => service.set_cluster_rule_if(rule, seconds, expected, time.deadline()),
+        None => service.set_cluster_rule(rule, seconds, time.deadline()),
+    };
     time.act(set).await.map(Json)
 }
 
@@ -167,7 +172,11 @@ async fn set_tenant_rule(
         let words = "replace_after_seconds applies to all tenants: set it at /v1/placement";
         return Err(bad_request(words.into()));
     }
-    let set = service.set_tenant_rule(tenant_name(tenant)?, wanted.rule(), time.deadline());
+    let (tenant, rule) = (tenant_name(tenant)?, wanted.rule());
+    let set = match request::expected(&headers)? {
+        Some(expected) => service.set_tenant_rule_if(tenant, rule, expected, time.deadline()),
+        None => service.set_tenant_rule(tenant, rule, time.deadline()),
+    };
     time.act(set).await.map(Json)
 }
 

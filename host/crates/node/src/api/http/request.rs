@@ -10,7 +10,9 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use bytes::{Bytes, BytesMut};
-use coracle_client::{Code, Consistency, QueryOptions, check_fsm_name, header, parse_duration};
+use coracle_client::{
+    Code, Consistency, Expected, QueryOptions, check_fsm_name, header, parse_duration,
+};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -135,6 +137,11 @@ pub(super) fn parsed<T: std::str::FromStr>(
 ) -> Result<Option<T>, ApiError> {
     let parse = |text: &str| text.parse().map_err(|_| bad_header(name, text, expected));
     single(headers, name)?.map(parse).transpose()
+}
+
+/// Parses `Coracle-Expected`.
+pub(super) fn expected(headers: &HeaderMap) -> Result<Option<Expected>, ApiError> {
+    parsed(headers, header::EXPECTED, "`none` or 64 hex digits")
 }
 
 /// Parses `Coracle-Min-Index`.

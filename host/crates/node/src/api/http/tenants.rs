@@ -6,7 +6,7 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Code, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
+    Code, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved, header,
 };
 
 use super::operation::{CLUSTER_ADMIN, Operation, READ, READ_IN_ANY_SCOPE, delete, get, post, put};
@@ -40,6 +40,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "setTenant",
             "Replaces a tenant's quotas, creating the tenant if necessary.",
         )
+        .headers(&[header::EXPECTED])
         .json_body::<SetTenant>()
         .json_response::<TenantInfo>(),
         put(
@@ -106,9 +107,11 @@ async fn set(
 ) -> Result<Json<TenantInfo>, ApiError> {
     let time = api.time(&headers)?;
     let tenant: SetTenant = request::json(&body)?;
-    let set = api
-        .service()
-        .set_tenant(tenant_name(name)?, tenant, time.deadline());
+    let (name, service) = (tenant_name(name)?, api.service());
+    let set = match request::expected(&headers)? {
+        Some(expected) => service.set_tenant_if(name, tenant, expected, time.deadline()),
+        None => service.set_tenant(name, tenant, time.deadline()),
+    };
     time.act(set).await.map(Json)
 }
 

@@ -469,6 +469,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | R::AuthorityInUse
         | R::AuthorityUnused
         | R::NotVacated { .. }
+        | R::SettingChanged
         | R::BadPlacement { .. } => Code::Conflict,
         R::Link(refusal) if refusal.is_conflict() => Code::Conflict,
         R::Link(_) => Code::BadRequest,
@@ -635,6 +636,9 @@ impl From<Failure> for ApiError {
             FailureKind::UpgradePending { id } => error
                 .with_index(id)
                 .with_exact_code(exact_code::UPGRADE_PENDING),
+            FailureKind::Directory(Refusal::SettingChanged) => {
+                error.with_exact_code(exact_code::SETTING_CHANGED)
+            }
             FailureKind::Reset => error.with_exact_code(exact_code::RESET),
             FailureKind::Compacted => error.with_exact_code(exact_code::COMPACTED),
             FailureKind::HostEntry { message, .. } if !message.is_empty() => {

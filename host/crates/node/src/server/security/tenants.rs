@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coracle_client::{
-    Code, HookHosts, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
+    Code, Expected, HookHosts, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList,
+    TenantRemoved,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{
@@ -49,6 +50,7 @@ impl Tenants {
         &self,
         name: String,
         tenant: SetTenant,
+        expected: Option<Expected>,
         deadline: Instant,
     ) -> Result<TenantInfo, ApiError> {
         let quotas = read(&tenant.quotas)?;
@@ -67,6 +69,7 @@ impl Tenants {
             quotas,
         };
         self.tokenless.founded(deadline).await?;
+        let command = self.router.conditional(command, expected, deadline).await?;
         self.router.record(command, deadline).await?;
         Ok(self.tenant_info(&self.cluster.directory(), &name))
     }
@@ -139,6 +142,7 @@ impl Tenants {
         &self,
         name: &str,
         wanted: &HookHosts,
+        expected: Option<Expected>,
         deadline: Instant,
     ) -> Result<HookHosts, ApiError> {
         let hosts: Result<BTreeSet<HookHost>, _> = wanted
@@ -155,6 +159,7 @@ impl Tenants {
                 .await?;
             let tenant = name.to_owned();
             let command = DirectoryCommand::Links(LinkStep::SetHookHosts { tenant, hosts });
+            let command = self.router.conditional(command, expected, deadline).await?;
             self.router.enact(command, deadline).await?;
         }
         Ok(wanted)
