@@ -46,7 +46,10 @@ test("only the host can have a row converted", () => {
 
 test("a conversion reports the fields of the state that it reads", () => {
   const [store, reported] = [new MemoryStore(), []];
-  store.count = (name) => void reported.push(Buffer.from(name).toString()) || 0n;
+  store.count = (name) => {
+    reported.push(Buffer.from(name).toString());
+    return 0n;
+  };
   const shop = (machine) => ({
     t: new Table(Boolean, N, { version: 2, migrate: () => ({ n: machine.fee + (machine.later ?? 0) }) }),
     fee: 3,
