@@ -1,5 +1,7 @@
 //! `coracle members`: manages the nodes of a cluster and their roles.
 
+use std::sync::OnceLock;
+
 use clap::{Args, Subcommand};
 use coracle_client::{
     ChangeMember, Client, ClientError, Condition, MemberChange, MemberChanged, MemberInfo,
@@ -8,6 +10,7 @@ use coracle_client::{
 use coracle_contract::printable;
 
 use super::convergence::{self, Outstanding};
+use super::failure::Exit;
 use super::{Failure, Global, console, ticket};
 
 #[derive(Debug, Subcommand)]
@@ -150,7 +153,7 @@ impl Members {
         };
         let changed = client.change_member(node, &change).await?;
         if !options.no_wait {
-            wait(&client, node, &change.change, global).await?;
+            wait(&client, node, &change.change, changed.index, global).await?;
         }
         report(&changed, global)
     }
@@ -246,18 +249,39 @@ fn summary(list: &MemberList) -> String {
     )
 }
 
-/// Waits until every group has applied a membership change.
+/// Waits until every group has applied the membership change that is recorded at `index`.
 async fn wait(
     client: &Client,
     node: u64,
     change: &MemberChange,
+    index: u64,
     global: &Global,
 ) -> Result<(), Failure> {
+    // These changes are complete once they are recorded.
+    if matches!(
+        change,
+        MemberChange::Address { .. } | MemberChange::Priority { .. }
+    ) {
+        return Ok(());
+    }
     if matches!(change, MemberChange::Remove | MemberChange::Replace { .. }) {
         warn_about_blocking_fsms(client, node).await;
     }
+    let conflict = OnceLock::new();
     let poll = async || {
         let mut list = client.members().await?;
+        // A lagging node still lists the members from before the change.
+        if list.index < index {
+            let what = format!("n{}", list.view);
+            return Ok(Some(Outstanding {
+                what,
+                replicas: None,
+            }));
+        }
+        if let Some(reason) = superseded(&list, node, change) {
+            conflict.get_or_init(|| reason);
+            return Ok(None);
+        }
         // Ignore unrelated replica moves, because rebalancing can take hours. Older nodes do not report moves.
         if !list.pending.is_empty()
             && let Ok(placement) = client.placement().await
@@ -271,7 +295,38 @@ async fn wait(
         }
         Ok::<_, ClientError>(outstanding(&list, node, change))
     };
-    convergence::wait(global, "`coracle members list`", poll).await
+    convergence::wait(global, "`coracle members list`", poll).await?;
+    conflict.into_inner().map_or(Ok(()), |reason| {
+        Err(Failure::new(Exit::Conflict, reason).hint("see `coracle members list`"))
+    })
+}
+
+/// Returns the reason if a later command has undone a change. `list` must be at least as new as the change.
+fn superseded(list: &MemberList, node: u64, change: &MemberChange) -> Option<String> {
+    let staying = |id| {
+        list.members
+            .iter()
+            .find(|member| member.node == id && !member.leaving)
+    };
+    let subject = match change {
+        MemberChange::Remove => return None,
+        MemberChange::Replace { by } => *by,
+        _ => node,
+    };
+    let Some(member) = staying(subject) else {
+        return Some(format!(
+            "another command has removed n{subject} from the cluster"
+        ));
+    };
+    let next_role = member.becomes.unwrap_or(member.role);
+    let is_current = match change {
+        MemberChange::Promote { role } => next_role == *role,
+        MemberChange::Demote => next_role == MemberRole::Learner,
+        MemberChange::Replace { .. } => member.replaces == Some(node) || staying(node).is_none(),
+        _ => true,
+    };
+    (!is_current)
+        .then(|| format!("another command has changed the role of n{subject} to {next_role}"))
 }
 
 /// Warns about fsms without a majority. They cannot start a move, so they block a removal without being listed as
@@ -298,8 +353,7 @@ fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Ou
         (MemberChange::Remove | MemberChange::Replace { .. }, member) => member.is_none(),
         (MemberChange::Promote { role }, Some(member)) => member.role == *role,
         (MemberChange::Demote, Some(member)) => member.role == MemberRole::Learner,
-        (MemberChange::Address { .. } | MemberChange::Priority { .. }, Some(_)) => return None,
-        (_, None) => true,
+        _ => false,
     };
     if done && list.pending.is_empty() {
         return None;

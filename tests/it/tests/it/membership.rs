@@ -238,3 +238,28 @@ fn one_node_and_a_witness_upgrade_roll_back_and_restore_an_fsm() {
     cluster.kill(1);
     assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]), "1\n");
 }
+
+#[test]
+fn a_promotion_fails_if_another_command_demotes_or_removes_the_node() {
+    let mut cluster = Cluster::start(3);
+    cluster.coracle_ok(&["members", "demote", "n3"]);
+    cluster.kill(3);
+    cluster.wait_for_leader();
+    let wait_for_state = |state| {
+        eventually(state, || {
+            let list = cluster.coracle_ok(&["members", "list"]);
+            list.contains(state).then_some(()).ok_or(list)
+        });
+    };
+    wait_for_state("unreachable");
+    for (verb, reason) in [
+        ("demote", "role of n3 to learner"),
+        ("remove", "has removed n3"),
+    ] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| crate::rollback::expect(&cluster, "members promote n3", 6, &[reason]));
+            wait_for_state("becomes voter");
+            cluster.coracle_ok(&["members", verb, "n3"]);
+        });
+    }
+}

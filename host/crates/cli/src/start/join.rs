@@ -109,7 +109,7 @@ async fn watch(service: Arc<dyn Service>) {
         }
         if let Ok(list) = Arc::clone(&service).members().await {
             let own = list.members.iter().find(|member| member.node == list.view);
-            if let Some(own) = own.filter(|own| own.becomes.is_none()) {
+            if let Some(own) = own.filter(|own| own.becomes.is_none() && !own.leaving) {
                 bar.finish();
                 return console::message(&caught_up_message(own));
             }

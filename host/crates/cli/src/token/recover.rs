@@ -56,7 +56,7 @@ impl Recover {
         admin_request::leave(data, &digest).map_err(failed)?;
         let deadline = Instant::now() + global.timeout.unwrap_or(REQUEST_TIMEOUT);
         let is_good = loop {
-            match admin_request::progress(data) {
+            match admin_request::progress_of(data, &digest) {
                 Progress::Done => break true,
                 Progress::Refused(why) => return Err(Failure::new(Exit::Conflict, why)),
                 Progress::Waits if Instant::now() >= deadline => break false,

@@ -61,6 +61,16 @@ pub fn progress(data: &Path) -> Progress {
     fs::read_to_string(data.join(REFUSAL)).map_or(Progress::Done, Progress::Refused)
 }
 
+/// Like [`progress`], but reports a refusal if another request has replaced the request for `token`.
+pub fn progress_of(data: &Path, token: &Digest) -> Progress {
+    match asked(data) {
+        Some(pending) if pending != *token => Progress::Refused(
+            "another `coracle token recover` has replaced this request: use the token of that command".into(),
+        ),
+        _ => progress(data),
+    }
+}
+
 fn request(data: &Path, token: &Digest) -> PathBuf {
     data.join(format!("{REQUEST}{token}"))
 }
