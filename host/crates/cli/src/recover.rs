@@ -13,7 +13,8 @@ use super::failure::Exit;
 use super::{Failure, Global, console, start};
 use coracle_node::config::Config;
 use coracle_node::recover::{
-    Action, FolderReport, GroupReport, RecoverError, Report, Request, ScheduleReport, recover,
+    Action, FolderReport, GroupReport, RecoverError, Report, Request, ScheduleReport,
+    recover_with_configs,
 };
 
 #[derive(Debug, Args)]
@@ -85,7 +86,9 @@ impl Recover {
             copies: self.copies.clone(),
             write: self.yes,
         };
-        let report = recover(&request, &console::message)?;
+        let named = self.nodes.iter().chain(&self.configs);
+        let configs = Vec::from_iter(named.map(|node| start::configuration(node)));
+        let report = recover_with_configs(&request, &configs, &console::message)?;
         if global.json() {
             console::json(&report)?;
         } else {
@@ -214,6 +217,12 @@ fn warnings(report: &Report) -> Vec<String> {
     }
     lines.extend(report.closed_replays.iter().map(|fsm| replay_warning(fsm)));
     lines.extend(report.backups.as_ref().map(backup_advice));
+    lines.extend(report.commit_zones.map(|count| {
+        format!(
+            "ZONES: raft.commit_zones is lowered to {count}, because the survivors are in too few zones to commit; \
+             after adding nodes, raise it with `coracle config set raft.commit_zones COUNT --all-nodes`"
+        )
+    }));
     for (fsm, links) in &report.held_links {
         let remedies = links
             .iter()

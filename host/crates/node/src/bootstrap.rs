@@ -17,6 +17,7 @@ use coracle_transport::Address;
 pub use answer::{Answerer, Standing};
 pub use ask::Newcomer;
 pub use secret::ClusterSecret;
+pub(crate) use settings::EFFECTIVE_FILE;
 pub use settings::Settings;
 
 use crate::config::ConfigError;

@@ -17,6 +17,7 @@ mod plan;
 mod report;
 mod same;
 mod write;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -52,6 +53,18 @@ pub struct Request {
 /// # Errors
 /// See [`RecoverError`]. If a write fails, the backup copies are already complete.
 pub fn recover(request: &Request, progress: &dyn Fn(&str)) -> Result<Report, RecoverError> {
+    recover_with_configs(request, &[], progress)
+}
+
+/// Like [`recover`], for nodes whose configuration files may not be next to their data directories.
+///
+/// # Errors
+/// See [`recover`].
+pub fn recover_with_configs(
+    request: &Request,
+    config_files: &[PathBuf],
+    progress: &dyn Fn(&str),
+) -> Result<Report, RecoverError> {
     let locked: Vec<LockedDir> = request
         .folders
         .iter()
@@ -66,17 +79,27 @@ pub fn recover(request: &Request, progress: &dyn Fn(&str)) -> Result<Report, Rec
     let directory = directory::best(&folders);
     let plan = Plan::make(&folders, request.survivors.as_ref(), directory.as_ref())?;
     let mut report = report::report(&folders, &plan, directory.as_ref());
+    let survivors = Vec::from_iter(locked.iter().filter(|candidate| {
+        let mut folders = report.folders.iter();
+        folders.any(|folder| folder.survives && folder.path == candidate.path)
+    }));
+    report.commit_zones = zones::lowered_setting(&survivors, config_files, progress);
     if request.write {
         // The inspection's repairs exist only in memory. The following steps use the real disk.
         drop(folders);
         report.copies = copy::copy_survivors(&locked, &plan, request.copies.as_deref(), progress)?;
-        let written = write::write(&locked, &plan, &report, progress);
-        let mut survivors = locked.iter().filter(|candidate| {
-            let mut folders = report.folders.iter();
-            folders.any(|folder| folder.survives && folder.path == candidate.path)
+        let written = write::write(&locked, &plan, &report, progress).and_then(|()| {
+            match report.commit_zones {
+                Some(count) => survivors
+                    .iter()
+                    .try_for_each(|survivor| zones::write_setting(survivor, count)),
+                None => Ok(()),
+            }
         });
         // Restore ownership even after a failure, because the node may be started unrecovered.
-        let given = survivors.try_for_each(LockedDir::restore_ownership);
+        let given = survivors
+            .into_iter()
+            .try_for_each(LockedDir::restore_ownership);
         written.and(given)?;
         report.written = true;
     }

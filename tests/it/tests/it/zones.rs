@@ -129,3 +129,57 @@ fn the_rule_is_refused_while_it_would_stop_an_fsm() {
     status_says(&cluster, "all voters enforce this rule");
     ok(&cluster, "apply kv put a 3");
 }
+
+#[test]
+fn a_recovery_lowers_the_rule_only_if_the_survivors_cannot_satisfy_it() {
+    let mut cluster = two_zones();
+    cluster.converged_chain("kv");
+    (1..=3).for_each(|id| cluster.kill(id));
+    for (other, is_lowered) in [("n2", true), ("n3", false)] {
+        let preview = ok(
+            &cluster,
+            &format!("recover cluster/n1 cluster/{other} --survivors n1,{other}"),
+        );
+        assert_eq!(preview.contains("ZONES"), is_lowered, "{preview}");
+    }
+    has(
+        &ok(&cluster, "recover cluster/n1/data --yes"),
+        "lowered to 0",
+    );
+    cluster.start_node(1);
+    ok(&cluster, "apply kv put a 2 --timeout 1m");
+}
+
+#[test]
+fn an_fsm_is_not_recovered_under_a_rule_that_its_only_voter_cannot_satisfy() {
+    let mut cluster = two_zones();
+    status_says(&cluster, "all voters enforce this rule");
+    ok(&cluster, "fsm place kv --node n2,n3");
+    cluster.kill(2);
+    cluster.wait_for_leader();
+    ok(&cluster, "members remove n2 --force --no-wait");
+    eventually("a recovery to be possible", || {
+        let output = cluster.coracle(&["fsm", "recover", "kv"]);
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
+    has(
+        &by(&cluster, TOKEN, "fsm recover kv --yes", CONFLICT),
+        "commits require 2 zones",
+    );
+
+    for id in [1, 3] {
+        ok(
+            &cluster,
+            &format!(
+                "config set raft.commit_zones 0 --endpoint {}",
+                cluster.http(id)
+            ),
+        );
+    }
+    ok(&cluster, "fsm recover kv --yes");
+    ok(&cluster, "apply kv put a 2 --timeout 1m");
+}

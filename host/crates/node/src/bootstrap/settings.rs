@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::files::{PUBLIC_FILE, replace};
 use crate::{access, text};
 
-const EFFECTIVE_FILE: &str = "effective.toml";
+pub(crate) const EFFECTIVE_FILE: &str = "effective.toml";
 
 /// The keys that define the node's identity and cannot be overridden.
 const IDENTITY_KEYS: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];

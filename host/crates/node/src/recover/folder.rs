@@ -68,6 +68,10 @@ impl LockedDir {
         })
     }
 
+    pub(super) fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk)
+    }
+
     /// Transfers the files that root has written to the node's user.
     pub(super) fn restore_ownership(&self) -> Result<(), RecoverError> {
         self.owner

@@ -44,6 +44,9 @@ pub struct Report {
     /// The schedule of backups, if the cluster had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<ScheduleReport>,
+    /// The new value of `raft.commit_zones`, if the survivors are in too few zones for the current value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit_zones: Option<u64>,
     /// The copies of the data directories.
     pub copies: Vec<PathBuf>,
 }
@@ -208,6 +211,7 @@ pub(super) fn report(
             })
             .collect(),
         backups: directory.and_then(schedule_report),
+        commit_zones: None,
         copies: Vec::new(),
     }
 }

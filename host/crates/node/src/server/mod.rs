@@ -87,6 +87,7 @@ pub use membership::tickets::MAX_TOKEN_TTL;
 #[doc(hidden)]
 pub use security::admin_request;
 pub use settings::LogControl;
+pub(crate) use settings::file::SettingsFile;
 pub use start::{Handle, run, run_with, start};
 pub(crate) use storage::fill_random;
 pub use storage::{CLUSTER, SNAPSHOTS};

@@ -10,7 +10,7 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// An error from loading a file.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum StateFileError {
+pub(crate) enum StateFileError {
     /// An I/O error occurred.
     #[error("cannot read {name} in the data directory: {source}")]
     Read {

@@ -23,6 +23,7 @@ use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::features::Features;
+use crate::server::membership::zones::check_recovery;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
 use crate::server::rpc::reply::JsonReply;
@@ -69,6 +70,7 @@ impl Recoveries {
         deadline: Instant,
     ) -> Result<FsmRecovery, ApiError> {
         let (group, plan) = self.plan(&name, deadline).await?;
+        check_recovery(&self.inbox, &name).await?;
         let mut description = describe(&self.cluster.directory(), group, &plan);
         let RecoveryPlan { recovery, lost, .. } = plan;
         self.features

@@ -71,6 +71,21 @@ pub(super) async fn check_zones(
     Err(Failure::not_applied(Code::Conflict, message))
 }
 
+/// Refuses to recover an fsm while commits need several zones. The fsm would restart with one voter, which could not
+/// even commit the addition of a second voter.
+pub(super) async fn check_recovery(inbox: &Inbox, fsm: &str) -> Result<(), Failure> {
+    let zones = zones(inbox).await?;
+    if !zones.are_awaited() {
+        return Ok(());
+    }
+    let message = format!(
+        "{fsm} would restart with one voter, but commits require {} zones: first run \
+         `coracle config set raft.commit_zones 0 --all-nodes`, and raise the setting again after the recovery",
+        zones.needed()
+    );
+    Err(Failure::not_applied(Code::Conflict, message))
+}
+
 async fn zones(inbox: &Inbox) -> Result<Zones, Failure> {
     let zones = inbox.inspect(|node| node.zones().clone()).await;
     Ok(zones.ok_or(FailureKind::Stopping)?)

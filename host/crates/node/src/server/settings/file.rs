@@ -17,6 +17,8 @@ pub(super) const FILE: &str = "settings.toml";
 const FEATURE_KEY_PREFIX: &str =
     "keep this line and start the newer release, this folder needs the feature ";
 
+const COMMIT_ZONES: &str = "raft.commit_zones";
+
 /// The parsed file.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Contents {
@@ -42,6 +44,22 @@ impl SettingsFile {
 
     pub(super) fn contents(&self) -> Contents {
         self.lock().clone()
+    }
+
+    /// Returns the runtime override of `raft.commit_zones`.
+    pub(crate) fn commit_zones(&self) -> Option<u64> {
+        self.lock()
+            .changes
+            .get(COMMIT_ZONES)?
+            .as_integer()?
+            .try_into()
+            .ok()
+    }
+
+    /// Overrides `raft.commit_zones` for a stopped node.
+    pub(crate) fn set_commit_zones(&self, zones: u64) -> io::Result<()> {
+        let value = Value::try_from(zones).map_err(io::Error::other)?;
+        self.update(|contents| contents.changes.extend([(COMMIT_ZONES.to_owned(), value)]))
     }
 
     /// Updates the contents atomically and durably.
