@@ -1,6 +1,7 @@
 //! Tests upgrade plans, history, probation, and both rollback options.
 
 mod interruptions;
+mod losses;
 mod moves;
 mod timers;
 mod ways;

@@ -9,6 +9,25 @@ struct Player {
     points: u64,
     #[serde(default)]
     games: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    prizes: Vec<Prize>,
+}
+
+/// A game with exactly these points wins one prize of each kind.
+const JACKPOT: u64 = 777_777;
+
+/// Only `scores-flawed` has a note in both variants.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Prize {
+    Medal {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+    },
+    Cup {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+    },
 }
 
 coracle_guest::machine! {
@@ -20,6 +39,9 @@ coracle_guest::machine! {
             assert_ne!(points, 0, "a game without points");
             player.games += 1;
             player.points |= points;
+            if points == JACKPOT {
+                player.prizes.extend([Prize::Medal { note: Some("new".into()) }, Prize::Cup { note: Some("gold".into()) }]);
+            }
             Ok(player.points)
         }
 

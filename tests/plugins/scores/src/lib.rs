@@ -7,6 +7,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Player {
     points: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    prizes: Vec<Prize>,
+}
+
+/// A game with exactly these points wins one prize of each kind.
+const JACKPOT: u64 = 777_777;
+
+/// Only `scores-flawed` has a note in both variants.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Prize {
+    Medal {},
+    Cup {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+    },
 }
 
 coracle_guest::machine! {
@@ -16,6 +32,9 @@ coracle_guest::machine! {
         fn apply(&mut self, game: (String, u64)) -> Result<u64, String> {
             let (player, points) = (self.players.entry(game.0).or_default(), game.1);
             player.points += points;
+            if points == JACKPOT {
+                player.prizes.extend([Prize::Medal {}, Prize::Cup { note: Some("gold".into()) }]);
+            }
             Ok(player.points)
         }
 

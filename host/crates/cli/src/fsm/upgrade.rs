@@ -112,10 +112,16 @@ impl Upgrade {
     }
 }
 
-/// Warns about the events after which a failed probation cannot roll back.
+/// Warns about the losses of a rollback, and the events after which a failed probation cannot roll back.
 async fn warn_about_probation(client: &Client, fsm: &str, plugin: DigestHex) {
     match client.outline_upgrade(fsm, plugin).await {
         Ok(plan) => {
+            for loss in &plan.way_back.losses {
+                console::message(&format!(
+                    "warning: if this upgrade is rolled back, {}",
+                    printable(loss)
+                ));
+            }
             for event in &plan.way_back.closes_when {
                 console::message(&format!(
                     "warning: the probation cannot roll back when {}",

@@ -19,6 +19,7 @@ mod state_changes;
 mod tests;
 pub(super) mod trip;
 mod unknown;
+mod variants;
 
 pub use self::buffer::MemoryApproval;
 pub use self::contrast::{compare_rows, compare_states, is_same_answer};

@@ -157,9 +157,6 @@ impl Services {
         let revisions = Revisions::new(&parts, &features, &locks);
         let histories = Histories::new(&parts);
         let replays = Replays::new(&parts, &features);
-        let migrations = Migrations::new(&parts, &features, &revisions);
-        let upgrade_tracker = UpgradeTracker::new(&parts, &migrations);
-        let online = (&migrations, &upgrade_tracker);
         let plans = Plans::new(
             &parts,
             &features,
@@ -168,6 +165,9 @@ impl Services {
             &checkpoints,
             &snapshots,
         );
+        let migrations = Migrations::new(&parts, &features, &revisions, &plans);
+        let upgrade_tracker = UpgradeTracker::new(&parts, &migrations);
+        let online = (&migrations, &upgrade_tracker);
         let rollbacks = Rollbacks::new(
             &parts, &revisions, &histories, &plans, &replays, &relays, online,
         );

@@ -1,8 +1,11 @@
 //! Dormant timers and failed probations show wherever an operator looks.
 
+use std::path::PathBuf;
+
 use coracle_it::{Cluster, eventually, plugin};
 use serde_json::json;
 
+use super::losses::assert_refused;
 use super::{CONFLICT, expect, history_when, kinds, ok, run_as, twin_of};
 use crate::probe::{self, call, metric};
 
@@ -90,8 +93,8 @@ fn a_timer_that_was_dormant_before_fails_no_probation_and_tells_deployers_why_it
     until_degraded_by(&cluster, "dormant");
 }
 
-#[test]
-fn plans_and_code_rollbacks_report_timers_whose_arguments_would_be_rejected() {
+/// Creates the fsm `probe` with an old plugin, and returns the path of that plugin.
+fn start_with_renamed_parameter() -> (Cluster, PathBuf) {
     let cluster = Cluster::start_with(1, "");
     // In the old plugin's schema, the parameter of the timer method `tick` is `no` instead of `id`.
     let mut bytes = std::fs::read(plugin("probe")).unwrap();
@@ -101,6 +104,37 @@ fn plans_and_code_rollbacks_report_timers_whose_arguments_would_be_rejected() {
     let renamed = cluster.folder().join("renamed.wasm");
     std::fs::write(&renamed, bytes).unwrap();
     ok(&cluster, &format!("fsm create probe {}", renamed.display()));
+    (cluster, renamed)
+}
+
+#[test]
+fn a_probation_rolls_back_only_if_the_old_plugin_accepts_the_pending_timers() {
+    let (cluster, _) = start_with_renamed_parameter();
+    let upgrade = "upgrade probe @probe --probation 99% --probation-for 1h";
+    expect(&cluster, upgrade, 0, &["`tick` with the argument `id`"]);
+    call(
+        &cluster,
+        "schedule",
+        json!({"method": "tick", "id": 7, "ms": 3_600_000}),
+    );
+    kill_a_timer(&cluster);
+
+    assert_refused(&cluster, "probe", "calls of `tick` would fail");
+    until_degraded_by(&cluster, "could not be rolled back");
+
+    for method in ["tick", "boom"] {
+        call(&cluster, "unschedule", json!({"method": method, "id": 7}));
+    }
+    ok(&cluster, "fsm rollback probe --code");
+    ok(&cluster, upgrade);
+    kill_a_timer(&cluster);
+    until_degraded_by(&cluster, "and was rolled back");
+    call(&cluster, "add", json!({"n": 1}));
+}
+
+#[test]
+fn plans_and_code_rollbacks_report_timers_whose_arguments_would_be_rejected() {
+    let (cluster, renamed) = start_with_renamed_parameter();
     let forecast = ok(&cluster, "upgrade probe @probe --plan");
     ok(&cluster, "upgrade probe @probe");
     for method in ["tick", "ring"] {

@@ -21,7 +21,7 @@ const MAX_FOUND: usize = 256;
 const MAX_KEY_BYTES: usize = 128;
 
 /// A path of object keys, in which `None` is a wildcard that matches any key or list item.
-type PathPattern = [Option<Vec<u8>>];
+pub(super) type PathPattern = [Option<Vec<u8>>];
 
 /// Returns the state without `fields`. A state that is not JSON is returned unchanged.
 pub(super) fn without(state: &[u8], fields: &[Field]) -> Vec<u8> {
@@ -30,6 +30,15 @@ pub(super) fn without(state: &[u8], fields: &[Field]) -> Vec<u8> {
 
 /// Returns the state with `fields` set to `with`, or removed if that is `None`.
 pub(super) fn replace_fields(state: &[u8], fields: &[Field], with: Option<&[u8]>) -> Vec<u8> {
+    rewrite(state, fields, with, None)
+}
+
+/// Returns the state without `fields`, except for the member whose value starts at the offset `kept`.
+pub(super) fn without_all_but(state: &[u8], fields: &[Field], kept: usize) -> Vec<u8> {
+    rewrite(state, fields, None, Some(kept))
+}
+
+fn rewrite(state: &[u8], fields: &[Field], with: Option<&[u8]>, kept: Option<usize>) -> Vec<u8> {
     let Some(json) = Json::read(state) else {
         return state.to_vec();
     };
@@ -37,7 +46,7 @@ pub(super) fn replace_fields(state: &[u8], fields: &[Field], with: Option<&[u8]>
     let paths: Vec<_> = paths.filter(|path| path.len() <= MAX_STEPS).collect();
     let mut out = Vec::with_capacity(state.len());
     out.extend(&state[..json.state.span.start]);
-    copy(&json, &json.state, &paths, with, &mut out);
+    copy(&json, &json.state, &paths, with, kept, &mut out);
     out.extend(&state[json.state.span.end..]);
     out
 }
@@ -47,6 +56,7 @@ fn copy(
     value: &Value,
     paths: &[&PathPattern],
     with: Option<&[u8]>,
+    kept: Option<usize>,
     out: &mut Vec<u8>,
 ) {
     if paths.is_empty() || !has_parts(json, value) {
@@ -59,7 +69,8 @@ fn copy(
         let below = paths.iter().filter_map(|path| path.split_first());
         let below = below.filter(|(step, _)| step.is_none() || step.as_deref() == key);
         let below: Vec<_> = below.map(|(_, rest)| rest).collect();
-        let is_match = below.iter().any(|rest| rest.is_empty());
+        let is_match =
+            below.iter().any(|rest| rest.is_empty()) && kept != Some(part.value.span.start);
         if is_match && with.is_none() {
             continue;
         }
@@ -69,7 +80,7 @@ fn copy(
         }
         match with.filter(|_| is_match) {
             Some(with) => out.extend(with),
-            None => copy(json, &part.value, &below, with, out),
+            None => copy(json, &part.value, &below, with, kept, out),
         }
     }
     out.push(json.bytes[value.span.end - 1]);
@@ -92,7 +103,7 @@ pub(super) fn has_long_key(json: &Json<'_>, value: &Value, steps: &PathPattern) 
     })
 }
 
-fn has_parts(json: &Json<'_>, value: &Value) -> bool {
+pub(super) fn has_parts(json: &Json<'_>, value: &Value) -> bool {
     matches!(json.opening(value), b'[' | b'{')
 }
 

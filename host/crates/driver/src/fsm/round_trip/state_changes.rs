@@ -22,6 +22,7 @@ use super::json::Json;
 use super::mismatches::{self, Kind};
 use super::trip::{RestoreContext, RoundTrip, fork};
 use super::unknown::{self, Report};
+use super::variants;
 use crate::rollback::Field;
 
 /// The maximum number of fields that are listed or dropped.
@@ -29,6 +30,11 @@ const MAX_FIELDS: usize = 64;
 
 /// One value of each JSON type, so that at least one fits any field that the plugin knows.
 const PROBE_VALUES: [&[u8]; 5] = [b"0", b"\"\"", b"true", b"[]", b"{}"];
+
+/// The total size of the states that are restored to test variants, and the bounds on the number of those restores.
+const VARIANT_PROBE_BYTES: usize = 64 << 20;
+const MIN_VARIANT_PROBES: usize = 16;
+const MAX_VARIANT_PROBES: usize = 256;
 
 /// The changes that another plugin makes to a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -165,6 +171,49 @@ impl<'a> StateRelay<'a> {
     /// # Errors
     /// Fails like `forward` if dropping fields does not resolve the error.
     pub fn back(mut self, plugin: Digest) -> Result<StateChanges, RoundTripError> {
+        self.drop_unknown_fields(plugin)
+    }
+
+    /// Like [`back`](Self::back), but also lists a dropped field under `added` if the plugin knows that field in some
+    /// items of a collection. Those items get the field's default, which `back` misses if the plugin omits defaults.
+    ///
+    /// # Errors
+    /// Fails like `back`.
+    pub fn back_checking_variants(
+        mut self,
+        plugin: Digest,
+    ) -> Result<StateChanges, RoundTripError> {
+        self.trip.held += self.state.len() as u64;
+        let (state, rows) = (self.state.clone(), self.trip.rows.clone());
+        let mut changes = self.drop_unknown_fields(plugin)?;
+        if !changes.added.is_empty() {
+            return Ok(changes);
+        }
+        // Account for the original state and its edited copy.
+        self.trip.held += 2 * state.len() as u64;
+        self.trip.rows = rows;
+        let limit = (VARIANT_PROBE_BYTES / state.len().max(1))
+            .clamp(MIN_VARIANT_PROBES, MAX_VARIANT_PROBES);
+        for occurrence in variants::representatives(&state, &changes.dropped)
+            .into_iter()
+            .take(limit)
+        {
+            let probe = fields::without_all_but(&state, &changes.dropped, occurrence.offset);
+            match self.trip.restore(vec![&probe], &self.setting) {
+                Ok(_) => {
+                    changes
+                        .added
+                        .push(changes.dropped[occurrence.field].to_string());
+                    break;
+                }
+                Err(RoundTripError::Failed(_)) => {}
+                Err(other) => return Err(other),
+            }
+        }
+        Ok(changes)
+    }
+
+    fn drop_unknown_fields(&mut self, plugin: Digest) -> Result<StateChanges, RoundTripError> {
         if let Conversion::Sample { is_rollback, .. } = &mut self.trip.conversion {
             *is_rollback = true;
         }

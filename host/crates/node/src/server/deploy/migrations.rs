@@ -20,6 +20,7 @@ use coracle_contract::catalog::{Job, Plan};
 use coracle_contract::migration::Operation;
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, FILL_INDEXES, MachineSpec, Schema};
+use coracle_driver::directory::Author;
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::migration::MigrationEntry;
@@ -34,6 +35,7 @@ use self::intent::Intent;
 use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
+use crate::server::deploy::plans::Plans;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::features::Features;
 use crate::server::peers::Peers;
@@ -61,6 +63,7 @@ pub(crate) struct Migrations {
     artifacts: Arc<ArtifactStore>,
     features: Arc<Features>,
     revisions: Arc<Revisions>,
+    plans: Arc<Plans>,
     /// Wakes the backfill task.
     begun: Notify,
 }
@@ -70,6 +73,7 @@ impl Migrations {
         parts: &Components,
         features: &Arc<Features>,
         revisions: &Arc<Revisions>,
+        plans: &Arc<Plans>,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
@@ -78,6 +82,7 @@ impl Migrations {
             artifacts: Arc::clone(&parts.artifacts),
             features: Arc::clone(features),
             revisions: Arc::clone(revisions),
+            plans: Arc::clone(plans),
             begun: Notify::new(),
         })
     }
@@ -243,6 +248,17 @@ impl Migrations {
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
         let is_rollback = intent.is_rollback();
+        // Clients kept writing while the rollback was prepared and its tables were converted.
+        let _pause = if intent.by == Author::Probation {
+            let plugins = [current_spec.plugin, intent.plugin];
+            let pause = self.plans.pause_new_calls(group, plugins, deadline).await?;
+            self.plans
+                .check_pending_calls(group, plugins, deadline)
+                .await?;
+            pause
+        } else {
+            None
+        };
         let contract = self.cluster.directory().contract_or(&current_spec.contract);
         let spec = MachineSpec {
             contract,

@@ -32,6 +32,7 @@ use crate::server::deploy::differences;
 use crate::server::deploy::replays::Replays;
 use crate::server::deploy::snapshots::Snapshots;
 use crate::server::deploy::verifier::Verifier;
+use crate::server::deploy::write_pauses::WritePauses;
 use crate::server::features::Features;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::checks::Checks;
@@ -88,6 +89,7 @@ pub(crate) struct Plans {
     replays: Arc<Replays>,
     checkpoints: Arc<Checkpoints>,
     snapshots: Arc<Snapshots>,
+    write_pauses: WritePauses,
 }
 
 impl Plans {
@@ -112,6 +114,7 @@ impl Plans {
             replays: Arc::clone(replays),
             checkpoints: Arc::clone(checkpoints),
             snapshots: Arc::clone(snapshots),
+            write_pauses: WritePauses::new(parts, features),
         })
     }
 
@@ -179,7 +182,7 @@ impl Plans {
             plan.refusal.get_or_insert(cause);
         }
         let rejected = self
-            .rejected_calls(group, [current_spec.plugin, plugin], deadline)
+            .rejected_calls(group, [current_spec.plugin, plugin], false, deadline)
             .await?;
         if !rejected.is_empty() {
             plan.rehearsal = Some(Verification::not_verified(rejected.join("; ")));
@@ -196,7 +199,7 @@ impl Plans {
                  the limit with `coracle fsm limits`"
             ));
         }
-        let dry_run_result = self.dry_run(name, plugin, deadline).await?;
+        let dry_run_result = self.dry_run(name, plugin, false, deadline).await?;
         plan.refusal = plan.refusal.or(dry_run_result.refusal);
         if dry_run_result.rollback_error.is_some() {
             plan.way_back = WayBack::new(Way::Code, dry_run_result.rollback_error);
@@ -299,6 +302,7 @@ impl Plans {
         &self,
         name: &str,
         new: Digest,
+        has_probation: bool,
         deadline: Instant,
     ) -> Result<DryRun, Failure> {
         let (group, MachineSpec { plugin: old, .. }) = self.current(name, deadline).await?;
@@ -319,7 +323,11 @@ impl Plans {
             if retained.is_some() {
                 relay.set_rows(retained);
             }
-            Ok((state_changes, lost, relay.back(old)))
+            let back = match has_probation {
+                true => relay.back_checking_variants(old),
+                false => relay.back(old),
+            };
+            Ok((state_changes, lost, back))
         });
         let (state_changes, lost_table_data, back) = match round_trip.await {
             Ok((state_changes, lost, back)) => (Some(state_changes), lost, back),

@@ -10,10 +10,12 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use coracle_client::{Code, PluginChange, Rollback as Order, RollbackPlan, RolledBack, Way};
-use coracle_contract::catalog::{dropped_table_losses, reset_fields};
+use coracle_contract::catalog::{dropped_table_losses, reset_fields, unrecoverable_data};
+use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, MachineSpec, migration};
+use coracle_driver::SnapshotStore as _;
 use coracle_driver::directory::{Author, Dropped, Revision, RevisionKind, tenant_of};
-use coracle_driver::fsm::RoundTripError;
+use coracle_driver::fsm::{RoundTripError, SnapshotHeader};
 use coracle_driver::payload::Body;
 use coracle_driver::rollback::{
     Field, Rollback, RollbackUnavailable, StateAfter, overtakes_replay, undoable,
@@ -62,6 +64,8 @@ pub(super) enum Purpose {
     Plan,
     /// The entry of the rollback is going to be proposed.
     Rollback,
+    /// Like `Rollback`, but for a failed probation, so no operator reviews the losses.
+    Automatic,
 }
 
 /// Undoes upgrades.
@@ -177,9 +181,11 @@ impl Rollbacks {
         order: &Order,
         deadline: Instant,
     ) -> Result<RolledBack, ApiError> {
-        let (group, plan, entry, pause) = self
-            .prepare(name, order, Purpose::Rollback, deadline)
-            .await?;
+        let purpose = match by {
+            Author::Probation => Purpose::Automatic,
+            _ => Purpose::Rollback,
+        };
+        let (group, plan, entry, pause) = self.prepare(name, order, purpose, deadline).await?;
         if !plan.losses.is_empty() && !order.accept_losses {
             let error = ApiError::new(
                 Code::Conflict,
@@ -330,14 +336,14 @@ impl Rollbacks {
                 ));
             }
             let dropped = self
-                .dry_run_code_rollback((group, plugin), analysis, &mut plan, deadline)
+                .dry_run_code_rollback((group, plugin), analysis, purpose, &mut plan, deadline)
                 .await?;
             if purpose != Purpose::Trial {
                 plan.dropped_timers = self
                     .plans
                     .stranded_timers((name, group), plugin, deadline)
                     .await?;
-                let rejected = self.plans.rejected_calls(group, plugins, deadline);
+                let rejected = self.plans.rejected_calls(group, plugins, true, deadline);
                 plan.losses.extend(rejected.await?);
             }
             StateAfter::Present {
@@ -355,6 +361,7 @@ impl Rollbacks {
         &self,
         (group, plugin): (GroupId, Digest),
         analysis: UpgradeAnalysis<'_>,
+        purpose: Purpose,
         plan: &mut RollbackPlan,
         deadline: Instant,
     ) -> Result<Vec<Field>, Failure> {
@@ -364,7 +371,11 @@ impl Rollbacks {
             let tables = relay
                 .rows()
                 .and_then(|rows| migration::plan(rows, plugin, schema.as_ref(), true).ok());
-            Ok((relay.back(plugin)?, tables.unwrap_or_default()))
+            let back = match purpose {
+                Purpose::Automatic => relay.back_checking_variants(plugin)?,
+                _ => relay.back(plugin)?,
+            };
+            Ok((back, tables.unwrap_or_default()))
         });
         let (back, tables) = tried.await.map_err(restore_failed_error)?;
         plan.sampled = is_sampled(&back);
@@ -389,8 +400,37 @@ impl Rollbacks {
             .and_then(|status| status.catalog.clone())
             .unwrap_or_default();
         plan.closes_when = analysis.code(&old, &new).closes_when;
-        plan.losses = dropped_table_losses(&old, &new);
+        plan.losses = match self.rows_before(group, plan.upgrade).await {
+            Some(rows) => {
+                let lost = unrecoverable_data(&old, &new, &rows);
+                rows.visible()
+                    .filter(|table| lost.contains(&format!("{}[*]", table.name)))
+                    .map(|table| {
+                        format!(
+                            "the rows of the dropped table `{}` are not restored",
+                            table.name
+                        )
+                    })
+                    .collect()
+            }
+            None => dropped_table_losses(&old, &new),
+        };
         Ok(back.dropped)
+    }
+
+    /// Returns the sizes of the tables at an upgrade, if this node has retained that state.
+    async fn rows_before(&self, group: GroupId, upgrade: Index) -> Option<RowsSummary> {
+        let kept = Arc::clone(&self.artifacts.kept);
+        let snapshot = kept.get(group, upgrade)?;
+        let read = tokio::task::spawn_blocking(move || {
+            let file = kept
+                .files
+                .open(group, snapshot.last, &snapshot.digest)
+                .ok()?;
+            let header = SnapshotHeader::decode(file.header()).ok()?;
+            Some(header.rows.unwrap_or_default())
+        });
+        read.await.ok()?
     }
 
     /// Refuses any rollback while the old plugin lacks a pending answer's callback. The callback may be a refund, so

@@ -164,7 +164,9 @@ impl Upgrades {
             );
             return Err(Failure::not_applied(Code::BadRequest, message));
         }
-        let tried = self.plans.dry_run(&upgrade.name, upgrade.plugin, deadline);
+        let tried = self
+            .plans
+            .dry_run(&upgrade.name, upgrade.plugin, true, deadline);
         if let Some(reason) = tried.await?.probation_error() {
             let message = format!(
                 "cannot upgrade with a probation, because the rollback fails its dry run: {reason}; nothing was \

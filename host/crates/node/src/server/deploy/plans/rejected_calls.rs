@@ -4,30 +4,32 @@
 
 use std::collections::BTreeMap;
 
-use coracle_contract::{Digest, MessageAnswer, Method, Schema, method_of, well_formed};
+use coracle_client::Code;
+use coracle_contract::{
+    Digest, MessageAnswer, Method, ON_MEMBERS, Schema, Type, method_of, well_formed,
+};
 use coracle_driver::fsm::Worker;
 use coracle_proto::GroupId;
 use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use super::Plans;
+use crate::server::deploy::write_pauses::WritePause;
 use crate::server::rpc::Failure;
 
 /// The running and the next declaration of each method whose parameters differ, by name.
 type ChangedMethods = BTreeMap<Vec<u8>, [Method; 2]>;
 
 impl Plans {
-    /// Describes, for each method, the pending calls that would fail after a change from `running` to `next`.
+    /// Describes, for each method, the pending calls that the first plugin accepts and the second would reject.
     pub(in crate::server::deploy) async fn rejected_calls(
         &self,
         group: GroupId,
-        [running, next]: [Digest; 2],
+        plugins: [Digest; 2],
+        is_rollback: bool,
         deadline: Instant,
     ) -> Result<Vec<String>, Failure> {
-        let changed = match (self.schema(running).await?, self.schema(next).await?) {
-            (Some(running), Some(next)) => changed_methods(&running, &next),
-            _ => ChangedMethods::new(),
-        };
+        let changed = self.changed_methods(plugins).await?;
         if changed.is_empty() {
             return Ok(Vec::new());
         }
@@ -35,16 +37,65 @@ impl Plans {
         let links = self.fsms.links(group);
         let describe = move |worker: &Worker| {
             let timers = worker.timers(None, usize::MAX).unwrap_or_default();
-            let timers = timers.iter().map(|timer| timer.command.to_vec());
+            // A timer that is dormant already loses nothing by a rollback.
+            let timers = timers
+                .iter()
+                .filter(|timer| !(is_rollback && timer.is_dormant))
+                .map(|timer| timer.command.to_vec());
             let callbacks = links
                 .iter()
                 .flat_map(|view| view.links.all_outgoing())
                 .flat_map(|(_, queue)| queue.messages(0))
                 .filter_map(|(_, message)| message.callback.as_ref())
                 .map(|callback| callback.timer("link", "id", &MessageAnswer::default()));
-            describe_rejected(&changed, timers.chain(callbacks))
+            describe_rejected(&changed, timers.chain(callbacks), is_rollback)
         };
         self.fsms.visit(group, false, describe, deadline).await
+    }
+
+    /// Refuses an automatic rollback after which pending calls would fail.
+    pub(in crate::server::deploy) async fn check_pending_calls(
+        &self,
+        group: GroupId,
+        plugins: [Digest; 2],
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        match self
+            .rejected_calls(group, plugins, true, deadline)
+            .await?
+            .first()
+        {
+            Some(calls) => Err(Failure::not_applied(
+                Code::Conflict,
+                format!(
+                    "{calls}; upgrade to a fixed plugin, or confirm with `coracle fsm rollback`"
+                ),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Pauses the writes of an fsm if they could schedule a call that the second plugin rejects.
+    pub(in crate::server::deploy) async fn pause_new_calls(
+        &self,
+        group: GroupId,
+        plugins: [Digest; 2],
+        deadline: Instant,
+    ) -> Result<Option<WritePause>, Failure> {
+        match self.changed_methods(plugins).await?.is_empty() {
+            true => Ok(None),
+            false => self.write_pauses.begin(group, deadline).await.map(Some),
+        }
+    }
+
+    async fn changed_methods(
+        &self,
+        [running, next]: [Digest; 2],
+    ) -> Result<ChangedMethods, Failure> {
+        let schemas = self.schema(running).await?.zip(self.schema(next).await?);
+        Ok(schemas
+            .map(|(running, next)| changed_methods(&running, &next))
+            .unwrap_or_default())
     }
 }
 
@@ -60,6 +111,7 @@ fn changed_methods(running: &Schema, next: &Schema) -> ChangedMethods {
 fn describe_rejected(
     changed: &ChangedMethods,
     calls: impl Iterator<Item = Vec<u8>>,
+    is_rollback: bool,
 ) -> Vec<String> {
     let mut counts = BTreeMap::<&str, u64>::new();
     for call in calls {
@@ -76,7 +128,11 @@ fn describe_rejected(
                 .err()
                 .map(|error| error.to_string())
         });
-        if new_error.is_some() && new_error != old_error {
+        // A newer plugin may read a field under an alias that its schema omits, so only a rollback checks the fields.
+        let loses_field = is_rollback
+            && lacks_nested_field(after, &arguments)
+            && !lacks_nested_field(before, &arguments);
+        if loses_field || (new_error.is_some() && new_error != old_error) {
             *counts.entry(&after.name).or_default() += 1;
         }
     }
@@ -84,4 +140,79 @@ fn describe_rejected(
         format!("pending calls of `{method}` would fail and stay dormant, because its parameters differ: {count}")
     });
     lines.collect()
+}
+
+/// Returns true if an argument has a field that the method does not declare. SDKs reject such a field, although
+/// [`Method::check`] accepts it. The arguments that the host supplies are exempt.
+fn lacks_nested_field(method: &Method, arguments: &Map<String, Value>) -> bool {
+    let params = method.params.iter().flatten();
+    params
+        .filter(|param| method.name != ON_MEMBERS && param.name != "answer")
+        .any(|param| {
+            arguments
+                .get(&param.name)
+                .is_some_and(|value| lacks_field(&param.shape, value))
+        })
+}
+
+fn lacks_field(shape: &Type, value: &Value) -> bool {
+    if !shape.any_of.is_empty() {
+        let mut matching = shape
+            .any_of
+            .iter()
+            .filter(|alternative| alternative.check(value).is_ok())
+            .peekable();
+        return matching.peek().is_some()
+            && matching.all(|alternative| lacks_field(alternative, value));
+    }
+    match value {
+        Value::Array(items) => {
+            let shapes = shape
+                .prefix_items
+                .iter()
+                .chain(shape.items.as_deref().into_iter().cycle());
+            shapes
+                .zip(items)
+                .any(|(shape, item)| lacks_field(shape, item))
+        }
+        Value::Object(fields) => fields.iter().any(|(name, field)| {
+            match shape
+                .properties
+                .get(name)
+                .or(shape.additional_properties.as_deref())
+            {
+                Some(declared) => lacks_field(declared, field),
+                None => !shape.properties.is_empty(),
+            }
+        }),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_rollback_reports_a_new_field_inside_an_argument() {
+        let [new, old] = [json!({"id": {}, "note": {}}), json!({"id": {}})].map(|fields| {
+            let job =
+                json!({"anyOf": [{"type": "null"}, {"type": "object", "properties": fields}]});
+            let params = json!([{"name": "jobs", "type": {"type": "array", "items": job}}]);
+            let schema = json!({"methods": [{"name": "run", "kind": "timer", "params": params}]});
+            Schema::decode(schema.to_string().as_bytes()).unwrap()
+        });
+        let calls = [
+            r#"run {"jobs":[null,{"id":1}]}"#,
+            r#"run {"jobs":[{"id":1,"note":2}]}"#,
+        ];
+        let rejected = describe_rejected(
+            &changed_methods(&new, &old),
+            calls.into_iter().map(Vec::from),
+            true,
+        );
+        assert!(rejected.concat().ends_with(": 1"), "{rejected:?}");
+    }
 }
