@@ -9,7 +9,7 @@ use coracle_it::{Cluster, Load, plugin, skip};
 
 use crate::advice::{follow, last_index, remedy};
 use crate::backups::schedule::{listed, run_once};
-use crate::backups::{has, ok};
+use crate::backups::{has, json, ok};
 
 fn recover(cluster: &Cluster, nodes: &[u64], more: &[&str]) -> Output {
     let folders: Vec<String> = nodes
@@ -381,7 +381,12 @@ fn a_backup_that_is_newer_than_the_recovered_log_stays() {
     cluster.wait_for_leader();
     cluster.wait_for_fsm_leader("kv");
 
-    assert!(last_index(&cluster, "kv") > lost_index + 1_000_000);
+    // A read may still report an index of the old log, but no command may be applied at such an index.
+    let applied = json(&cluster, "apply kv put oar 1");
+    assert!(
+        applied["index"].as_u64().unwrap() > lost_index + 1_000_000,
+        "{applied}"
+    );
     for _ in 0..2 {
         assert_eq!(run_once(&cluster, "--now").error, None);
     }

@@ -104,6 +104,8 @@ fn a_restore_without_operations_does_not_overwrite_a_recreated_fsm() {
     add_notebooks(&cluster);
     ok(&cluster, "backup saved");
     ok(&cluster, "snapshot save diary file");
+    // Creating an fsm from a backup needs the feature `index-above`, which only all nodes together can enable.
+    ok(&cluster, "fsm create spare notebook --index-above 100");
     cluster.stop(3);
     cluster.wait_for_leader();
     for step in ["after POST /v1/operations", BEFORE_RESTORE] {

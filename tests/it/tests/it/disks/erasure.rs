@@ -56,7 +56,8 @@ fn run_recipe(cluster: &mut Cluster, running_plugin: &str, manual: &str) {
         } else {
             ok(cluster, line);
         }
-        if line.starts_with("snapshot restore") {
+        // Step 3 begins with a wait, whichever command has restored the snapshot.
+        if line.starts_with("snapshot restore") || line.contains("--from-snapshot") {
             eventually("the rollback data to be deleted", || {
                 let mut kept = files(&cluster.data(1).join("rollback"));
                 kept.retain(|file| {

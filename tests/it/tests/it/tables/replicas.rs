@@ -359,9 +359,10 @@ fn health_does_not_advise_a_recovery_from_a_replica_with_damaged_rows() {
     crate::advice::wait_until_current(&cluster, 2, FSM);
     crate::advice::lose_node_3(&mut cluster);
     cut_files(&cluster, 2);
-    let hint = crate::advice::remedy(&cluster, "no usable");
-    assert!(
-        hint.starts_with("restart n2") && !hint.contains("fsm recover"),
-        "{hint}"
-    );
+    // If the replica halts during a health check, only the next check knows that it needs a restart.
+    eventually("the advice to restart n2", || {
+        let hint = crate::advice::remedy(&cluster, "no usable");
+        assert!(!hint.contains("fsm recover"), "{hint}");
+        hint.starts_with("restart n2").then_some(()).ok_or(hint)
+    });
 }
