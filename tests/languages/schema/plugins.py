@@ -17,12 +17,12 @@ def select(source: str, schema: int) -> str:
     return re.sub(r"(SCHEMA.* = )1", rf"\g<1>{schema}", source)
 
 
-def build(language: str, project: Path, schema: int) -> Path:
+def build(language: str, project: Path, schema: int, folder: str = "") -> Path:
     """Returns the plugin, which later runs in the same project reuse."""
     plugin = project / f"schema-{schema}.wasm"
     if not plugin.exists():
         main = project / MAIN_FILES[language]
-        main.write_text(select((Path(__file__).parent / language / main.name).read_text(), schema))
+        main.write_text(select((Path(__file__).parent / folder / language / main.name).read_text(), schema))
         subprocess.run([os.environ["CORACLE"], "build"], cwd=project, check=True)
         (project / f"{project.name}.wasm").rename(plugin)
     return plugin

@@ -6,9 +6,13 @@ use std::process::Command;
 use coracle_it::{Cluster, TOKEN, binary};
 use coracle_languages::{Project, shared_target, succeed};
 
-fn matches_the_model(name: &str, languages: &[&str]) {
+fn run(script: &str, name: &str, languages: &[&str]) {
     let mut command = Command::new("python3");
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("schema/run.py"));
+    command.arg(
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("schema")
+            .join(script),
+    );
     let projects = languages
         .iter()
         .filter_map(|&language| Some((language, Project::new(name, language, "counter")?)));
@@ -34,10 +38,19 @@ fn matches_the_model(name: &str, languages: &[&str]) {
 
 #[test]
 fn rust_matches_the_model() {
-    matches_the_model("club", &["rust"]);
+    run("run.py", "club", &["rust"]);
 }
 
 #[test]
 fn all_languages_match_the_model() {
-    matches_the_model("clubs", &["rust", "go", "javascript", "python"]);
+    run("run.py", "clubs", &["rust", "go", "javascript", "python"]);
+}
+
+#[test]
+fn a_migration_sees_other_data_as_of_the_switch() {
+    run(
+        "changing_inputs.py",
+        "inputs",
+        &["go", "javascript", "python"],
+    );
 }

@@ -1,7 +1,7 @@
-//! What a guest controls in a schema change: its declaration, the stored catalog, and the result of a conversion.
+//! What a guest controls in a schema change: its declaration, the stored catalog, its state, and a converted row.
 
 use coracle_contract::catalog::CATALOG;
-use coracle_contract::migration::{MigrationError, Target};
+use coracle_contract::migration::{MigrationError, Operation, Target, begin, track_inputs};
 use coracle_contract::rows::{Row, Rows};
 use coracle_contract::{
     Digest, Ending, Environment, Fault, Limits, Machine, MachineSpec, Origin, Reply, Returned,
@@ -15,15 +15,21 @@ const SCHEMA: &str = r#"{"methods":[{"name":"coracle_convert","kind":"table_conv
 const ENTRY: &str = r#"{"key":["boolean"],"layouts":{"1":{"version":1,"type":{"type":"integer"}}},
     "indexes":{"b":{"unique":false,"version":1,"state":"filling"}}}"#;
 const RESULT: &[u8] = b"\x01\0\0\0\x02\x01\0\0\0\x37\x02\0\0\0\x03\x02";
+const STATE: &[u8] = br#"{"~#state":1,"shared":[[]]} {"fee":{"~#ref":0}}"#;
 
-/// A plugin that gives the same result for every row.
+/// A plugin that reads its state, and gives the same result for every row.
 #[derive(Debug)]
-struct Constant(Vec<u8>);
+struct Constant {
+    result: Vec<u8>,
+    state: Vec<u8>,
+    rows: Rows,
+}
 
 impl Machine for Constant {
     fn call(&mut self, _: &Environment, _: &[u8], _: Origin) -> Result<Vec<Returned>, Fault> {
+        self.rows.note_read(".state.fee");
         Ok(vec![Returned {
-            ending: Ending::Ok(self.0.clone().into()),
+            ending: Ending::Ok(self.result.clone().into()),
             needs_undo: false,
             effects: Vec::new(),
         }])
@@ -37,8 +43,8 @@ impl Machine for Constant {
         unreachable!("a conversion makes no query")
     }
 
-    fn snapshot(&mut self, _: &Environment, _: &mut dyn Sink) -> Result<(), Fault> {
-        Ok(())
+    fn snapshot(&mut self, _: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
+        sink.write(&self.state).map_err(Fault::Host)
     }
 
     fn fuel_used(&self) -> u64 {
@@ -47,7 +53,7 @@ impl Machine for Constant {
 }
 
 /// Returns whether the upgrade has succeeded.
-fn upgrade([schema, entry, result]: &[Vec<u8>; 3]) -> bool {
+fn upgrade([schema, entry, result, state]: &[Vec<u8>; 4]) -> bool {
     let Ok(schema) = Schema::decode(schema) else {
         return false;
     };
@@ -56,6 +62,16 @@ fn upgrade([schema, entry, result]: &[Vec<u8>; 3]) -> bool {
         .expect("the entry fits");
     rows.put("t", &[2], Row::new(1, b"7"), u64::MAX)
         .expect("the row fits");
+    let operation = Operation {
+        id: 1,
+        began: 0,
+        plugin: Digest([1; 32]),
+        is_rollback: false,
+        dropped_fields: Vec::new(),
+        request: Vec::new(),
+    };
+    begin(&mut rows, operation);
+    track_inputs(&mut rows).expect("the rows are in memory");
     let target = Target {
         spec: &MachineSpec {
             plugin: Digest([1; 32]),
@@ -72,8 +88,12 @@ fn upgrade([schema, entry, result]: &[Vec<u8>; 3]) -> bool {
         },
         is_rollback: false,
     };
-    let restore = |_: &MachineSpec, _: &mut dyn Source| {
-        Ok(Box::new(Constant(result.clone())) as Box<dyn Machine>)
+    let restore = |_: &MachineSpec, source: &mut dyn Source| {
+        Ok(Box::new(Constant {
+            result: result.clone(),
+            state: state.clone(),
+            rows: source.rows().cloned().unwrap_or_default(),
+        }) as Box<dyn Machine>)
     };
     let finished = target.finish(&mut rows, &[], &restore, None);
     assert!(
@@ -86,7 +106,7 @@ fn upgrade([schema, entry, result]: &[Vec<u8>; 3]) -> bool {
 
 #[test]
 fn conversions() {
-    let seeds = [SCHEMA.as_bytes(), ENTRY.as_bytes(), RESULT].map(<[u8]>::to_vec);
+    let seeds = [SCHEMA.as_bytes(), ENTRY.as_bytes(), RESULT, STATE].map(<[u8]>::to_vec);
     assert!(upgrade(&seeds));
     fuzz!(10_000, 200, |tape: &[u8]| {
         let mut tape = Tape::new(tape);

@@ -1,0 +1,51 @@
+// A migration that reads the state in schema 3, and nothing in schema 2. ../../README.md explains the markers.
+package main
+
+import (
+	"machine/coracle"
+	"time"
+)
+
+// The machine is in this variable only if the migration reads the state.
+var shop *Shop
+
+type Row struct {
+	Value int   `json:"value"`
+	Time  int64 `json:"time"`
+}
+
+func (r *Row) Migrate(old *coracle.Old) error {
+	r.Value, r.Time = shop.Expected(), time.Now().UnixMilli()
+	return nil
+}
+
+type Shop struct {
+	Orders coracle.Table[int, Row] `json:"orders"` // only 1
+	// in 23: Orders coracle.Table[int, Row] `json:"orders" version:"2"`
+	Fee int `json:"fee"`
+}
+
+func (s *Shop) Add() {
+	for range 50 {
+		s.Orders.Set(s.Orders.Len(), Row{})
+	}
+}
+
+func (s *Shop) Change() {
+	s.Fee++ // only 1
+}
+
+func (s *Shop) Rows() []Row { return s.Orders.Scan().Rows() }
+
+func (*Shop) Expected() int {
+	if shop == nil {
+		return 8
+	}
+	return shop.Fee
+}
+
+func main() {
+	s := &Shop{}
+	// in 3: shop = s
+	coracle.Serve(s, coracle.Command(s.Add), coracle.Command(s.Change), coracle.Query(s.Rows), coracle.Query(s.Expected))
+}
