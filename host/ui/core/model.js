@@ -360,6 +360,8 @@
  * @property {number} failures
  * @property {number | null} [verified_age_seconds]
  * @property {number} [hurt] The number of damaged backups.
+ * @property {boolean} [pruning_suspended]
+ * @property {boolean} [may_not_delete]
  * @property {BackupRun[]} runs
  */
 

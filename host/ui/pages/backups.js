@@ -5,8 +5,9 @@ import { LONG_TIMEOUT, get, send } from "../core/api.js";
 import { shellQuote } from "../core/curl.js";
 import { h } from "../core/dom.js";
 import { NONE, bytes, pluralize, duration, nodeName, relative, integer } from "../core/format.js";
+import { stringify } from "../core/json.js";
 import { badge, card, empty, definitionList, heading, notice, time } from "../parts/blocks.js";
-import { confirmDialog, button, copyable, field, select, infoDialog, toast } from "../parts/controls.js";
+import { confirmDialog, button, choice, copyable, field, select, infoDialog, toast } from "../parts/controls.js";
 import { live } from "../parts/live.js";
 import { table } from "../parts/table.js";
 
@@ -21,7 +22,8 @@ export function backupsPage(signal) {
 }
 
 /** @param {Backups} backups */
-function view({ schedule, running_on, next, age_seconds, verified_age_seconds, hurt = 0, failures, runs }) {
+function view(backups) {
+  const { schedule, running_on, next, age_seconds, verified_age_seconds, hurt = 0, failures, runs } = backups;
   /** @param {number | null} seconds */
   const ago = (seconds) => (seconds === null ? "never" : `${duration(Math.max(1, seconds) * 1000)} ago`);
   const figures = {
@@ -42,21 +44,33 @@ function view({ schedule, running_on, next, age_seconds, verified_age_seconds, h
         notice("bad", `The last ${failures > 1 ? pluralize(failures, "run") : "run"} failed`, runs[0]?.error),
       hurt > 0 &&
         notice("bad", `Damaged: ${pluralize(hurt, "backup")}`, "Run `coracle backup verify --all` for details."),
+      backups.pruning_suspended && suspensionNotice(),
+      backups.may_not_delete && notice("warn", "Nothing is pruned", "The credentials lack permission to delete."),
     ),
     h("div", "card padded", definitionList(figures, "figures")),
-    scheduleCard(schedule),
+    scheduleCard(backups),
     card("Runs", runTable(runs, schedule)),
   ];
 }
 
-/** @param {Schedule | null} schedule */
-function scheduleCard(schedule) {
+function suspensionNotice() {
+  return notice(
+    "warn",
+    "Pruning is suspended",
+    "After a recovery or the removal of an unavailable fsm, older backups may contain data that the cluster has lost.",
+    "Restore what is missing, and then save the schedule again to resume pruning.",
+  );
+}
+
+/** @param {Backups} backups */
+function scheduleCard(backups) {
+  const { schedule } = backups;
   if (!schedule) {
     const emptyText = empty("No backups are scheduled. For a single backup, run `coracle backup DIRECTORY`.");
     return card(
       "Schedule",
       emptyText,
-      button("Set a schedule", () => edit(null), "primary"),
+      button("Set a schedule", () => edit(backups), "primary"),
     );
   }
   const settings = definitionList({
@@ -70,8 +84,8 @@ function scheduleCard(schedule) {
     "Schedule",
     settings,
     button("Back up now", run, "primary"),
-    button("Edit", () => edit(schedule)),
-    button("Stop", stop, "danger"),
+    button("Edit", () => edit(backups)),
+    button("Stop", () => stop(backups), "danger"),
   );
 }
 
@@ -110,8 +124,29 @@ function showCommands(id, schedule) {
   ]);
 }
 
-/** @param {Schedule | null} schedule */
-function edit(schedule) {
+/**
+ * Returns a required checkbox if pruning is suspended, because any change of the schedule ends the suspension.
+ * @param {Backups} backups @param {string} label
+ */
+function pruningConsent({ pruning_suspended }, label) {
+  return pruning_suspended && [suspensionNotice(), choice(h("input", { type: "checkbox", required: true }), label)];
+}
+
+/**
+ * Throws if a dialog is out of date. Saving it could lower the retention or resume pruning, and so delete backups.
+ * @param {Backups} shown
+ */
+async function requireUnchanged(shown) {
+  /** @param {Backups} backups */
+  const settings = ({ schedule, pruning_suspended }) => stringify({ schedule, pruning_suspended });
+  if (settings(await get("/v1/backups")) !== settings(shown)) {
+    throw new Error("The schedule or its pruning has changed since this dialog was opened. Cancel, and open it again.");
+  }
+}
+
+/** @param {Backups} backups */
+function edit(backups) {
+  const { schedule } = backups;
   const seconds = schedule?.every_seconds ?? 3600;
   const unit = select(UNITS.map(([name, size]) => [String(size), name]));
   unit.selectedIndex = UNITS.findIndex(([, size]) => seconds % size === 0);
@@ -126,10 +161,12 @@ function edit(schedule) {
     h("div", "pairs", field("Every", every), field("Unit", unit)),
     field("Backups to keep", keep, "Older backups are deleted."),
     field("Key file", key, "The path of the key on every node. Without a key, backups are not encrypted."),
+    pruningConsent(backups, "Resume pruning, which deletes older backups now"),
   ];
   confirmDialog("Backup schedule", fields, "Save", async () => {
     const every_seconds = every.valueAsNumber * Number(unit.value);
     const wanted = { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, key_file: key.value.trim() || null };
+    await requireUnchanged(backups);
     await send(
       "PUT",
       "/v1/backups/schedule",
@@ -140,9 +177,16 @@ function edit(schedule) {
   });
 }
 
-function stop() {
-  const act = () => send("DELETE", "/v1/backups/schedule").then(() => "Stopped the schedule.");
-  confirmDialog("Stop the schedule?", h("p", "", "Scheduled backups stop. Existing backups are kept."), "Stop", act, {
-    danger: true,
-  });
+/** @param {Backups} backups */
+function stop(backups) {
+  const body = [
+    h("p", "", "Scheduled backups stop. Existing backups are kept."),
+    pruningConsent(backups, "Let the next schedule delete older backups"),
+  ];
+  const act = async () => {
+    await requireUnchanged(backups);
+    await send("DELETE", "/v1/backups/schedule");
+    return "Stopped the schedule.";
+  };
+  confirmDialog("Stop the schedule?", body, "Stop", act, { danger: true });
 }
