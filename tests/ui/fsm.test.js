@@ -77,6 +77,26 @@ test("a command whose answer was lost counts once when it is sent again", async 
   }
 });
 
+test("a command whose mocked response breaks off counts once when it is sent again", async (t) => {
+  await cluster.run("fsm create truncated probe");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/truncated");
+  await ui.fill({ n: "7" });
+  await ui.page.evaluate(() => {
+    const original = window.fetch;
+    window.fetch = async (url, init) => {
+      const response = await original(url, init);
+      if (init?.method !== "POST") return response;
+      window.fetch = original;
+      return new Response(new ReadableStream({ start: (body) => body.error(new TypeError("network error")) }));
+    };
+  });
+  for (const answer of [/may have been applied/, /earlier attempt 7$/]) {
+    await ui.press("Send command");
+    await ui.sees(answer, ui.part("Response"));
+  }
+});
+
 test("the line for curl does in a shell what the form would, and holds no secret", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   const { secret } = JSON.parse(await ui.page.evaluate(() => sessionStorage["coracle.session"]));

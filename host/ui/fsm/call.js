@@ -86,6 +86,8 @@ function idempotentSender() {
     const key = unresolved?.body === body ? unresolved.key : newKey();
     try {
       const response = await post(url, body, { ...headers, "Idempotency-Key": key });
+      // A response that breaks off looks like a failure to the user, so the key is needed until the body has arrived.
+      await response.clone().arrayBuffer().catch(throwIncomplete);
       unresolved = undefined;
       return response;
     } catch (error) {
@@ -98,6 +100,11 @@ function idempotentSender() {
       throw error;
     }
   };
+}
+
+function throwIncomplete() {
+  const detail = "The response is incomplete.";
+  throw new ApiError({ code: "unreachable", detail, outcome: "unknown", retryable: true });
 }
 
 /** Returns a random idempotency key. `crypto.randomUUID` is unavailable over plain HTTP. */
