@@ -203,7 +203,7 @@ fn take_decisive_failure(failures: &mut Vec<Failure>) -> Option<Failure> {
 /// Adds a hint to retry with the same backup, because the schedule may take a newer backup in the meantime.
 fn with_backup_id_hint(failure: Failure, id: &str) -> Failure {
     failure.then(&format!(
-        "retry only with `--id {}`, because a newer backup would contain the partial result of this restore",
+        "retry only with `--id {}`, because a newer backup may lack the data that you are restoring",
         printable(id)
     ))
 }
