@@ -242,7 +242,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
 
     fn replacement(&self, key: &K, row: V) -> BorrowedRow<V> {
         let open = self.flushed();
-        let key = open.or_refuse(open.declared.keys.storable(key));
+        let key = open.or_refuse(open.declared.keys.encode(key));
         // Only indexes need the old row, to delete its entries.
         let old = key.as_ref().filter(|_| !self.indexes.is_empty());
         let old = old.and_then(|key| open.get(key));
@@ -322,7 +322,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
         };
         declared
             .keys
-            .storable(&key.map_err(|why| format!("the key does not fit its type: {why}"))?)
+            .encode(&key.map_err(|why| format!("the key does not fit its type: {why}"))?)
     }
 
     fn convert_value(&self, request: &Request<'_>) -> Result<Vec<u8>, Error> {

@@ -71,10 +71,6 @@ impl Declared {
         defaults::annotate(&mut row, table);
         // A different key type makes a different layout, so that the upgrade validates all keys.
         row["x-key"] = key;
-        // Earlier SDKs stored dates of any year. This annotation makes the next upgrade validate their keys.
-        if self.keys.has_naive_part() {
-            row["x-key-years"] = json!([0, 9999]);
-        }
         let index = |index: &Index| json!({"name": index.name, "unique": index.is_unique, "encoding": index.encoding});
         let mut schema = json!({
             "name": self.name,

@@ -12,8 +12,11 @@ use super::{decimal, instant};
 use crate::environment::warn;
 use crate::json::Scanner;
 use crate::methods::Shape;
-use crate::methods::shape::{OPAQUE, choices, member};
+use crate::methods::shape::{OPAQUE, choices, is_type, member};
 use crate::{Value, state, store};
+
+/// The number of rows under null that a lookup reads to learn whether its value is an omitted default.
+const MAX_SAMPLED_ROWS: u32 = 4;
 
 pub(crate) struct Index {
     pub(crate) name: String,
@@ -48,7 +51,7 @@ enum Encoding {
     Resolved,
     /// A decimal, a date or a naive time, which release 0.3.0 indexed as text.
     ByValue,
-    /// A hidden type, or an omitted default in a unique index. Earlier SDKs indexed these as text and as null.
+    /// A hidden type or default. Earlier SDKs indexed these as text and as null.
     Probed,
 }
 
@@ -162,8 +165,10 @@ impl IndexedField {
             .take_if(|value| may_hide_decimal && *value != Value::Null);
         let may_hide_default =
             (is_declared || is_hidden) && !source.is_always_written && source.default.is_none();
-        let has_default = !matches!(source.default, None | Some(Value::Null));
-        let encoding = if may_hide_decimal || may_hide_default || (is_unique && has_default) {
+        let has_default = !is_unique && !matches!(source.default, None | Some(Value::Null));
+        // `ByValue` did not yet cover the negative years of this type.
+        let is_civil_time = is_type(shapes[0], "jiff", &["DateTime"]);
+        let encoding = if may_hide_decimal || may_hide_default || is_civil_time {
             Encoding::Probed
         } else if source.member != name || has_default {
             encoding.max(Encoding::Resolved)
@@ -171,7 +176,7 @@ impl IndexedField {
             encoding
         };
         Ok(Self {
-            warns_if_absent: source.default.is_none().into(),
+            warns_if_absent: (source.default != Some(Value::Null)).into(),
             may_hide_default,
             may_hide_decimal,
             source,
@@ -179,6 +184,16 @@ impl IndexedField {
             encoding,
             normalize,
         })
+    }
+
+    fn are_equal(&self, first: &Value, second: &Value) -> bool {
+        let [first, second] = [first, second].map(|value| {
+            let decimal = decimal::hidden_part(value).filter(|_| self.may_hide_decimal);
+            let mut part = decimal.unwrap_or_else(|| value.clone());
+            (self.normalize)(&mut part);
+            key::encode(&[part])
+        });
+        first == second
     }
 
     fn needs_probe(&self, stored: Option<&Value>) -> bool {
@@ -191,29 +206,35 @@ impl IndexedField {
         }
     }
 
-    /// Returns the value that the field has when the row is read.
-    fn part(&self, row: &IndexedRow<'_>) -> Result<Value, String> {
+    /// Returns the value to index. An omitted default is null if it is unknown, and also in a unique index, where
+    /// programs omit a value such as an empty string so that any number of rows can have it.
+    fn part(&self, row: &IndexedRow<'_>, is_unique: bool) -> Result<Value, String> {
         let stored = row.members.get(&self.source.member);
         if self.needs_probe(stored)
             && let Some(probe) = RowProbe::new(row.table, row.json)
         {
-            return self.probed_part(&probe, stored);
+            return self.probed_part(&probe, stored, is_unique);
         }
-        match stored.or(self.source.default.as_ref()) {
+        match stored.or(self.source.default.as_ref().filter(|_| !is_unique)) {
             Some(list @ Value::List(_)) => Err(key::invalid_part(list)),
             part => Ok(part.cloned().unwrap_or_default()),
         }
     }
 
-    fn probed_part(&self, probe: &RowProbe<'_>, stored: Option<&Value>) -> Result<Value, String> {
+    fn probed_part(
+        &self,
+        probe: &RowProbe<'_>,
+        stored: Option<&Value>,
+        is_unique: bool,
+    ) -> Result<Value, String> {
         let member = &self.source.member;
         let (member, part) = match stored {
             Some(part) => (member.clone(), part.clone()),
-            None => probe.absent(member).ok_or_else(|| {
-                format!(
-                    "the default of `{member}` cannot be found: remove its `skip_serializing_if`"
-                )
-            })?,
+            None => probe
+                .absent(member)
+                .filter(|(name, _)| !is_unique || probe.get(name).is_some())
+                .filter(|(_, part)| key::encode(std::slice::from_ref(part)).is_ok())
+                .unwrap_or_default(),
         };
         match &part {
             Value::List(_) => Err(key::invalid_part(&part)),
@@ -263,8 +284,93 @@ impl Index {
     pub(super) fn encode(&self, parts: &mut [Value]) -> Result<Vec<u8>, String> {
         for (part, field) in parts.iter_mut().zip(&self.fields) {
             (field.normalize)(part);
+            // The empty text must sort before hidden decimals, which are bytes.
+            if field.may_hide_decimal && matches!(part, Value::Text(text) if text.is_empty()) {
+                *part = Value::List(Vec::new());
+            }
         }
         key::encode(parts)
+    }
+
+    /// Replaces each omitted default that the index lists under null. Returns the replaced values and their positions.
+    pub(super) fn take_defaults(
+        &self,
+        typed: &dyn Typed,
+        open: &Open,
+        parts: &mut [Value],
+    ) -> Result<Vec<(usize, Value)>, String> {
+        let mut taken = Vec::new();
+        for (at, field) in self.fields.iter().enumerate().take(parts.len()) {
+            let is_default = match &field.source.default {
+                _ if parts[at] == Value::Null => false,
+                Some(Value::Null) => false,
+                Some(default) => self.is_unique && field.are_equal(default, &parts[at]),
+                None => field.may_hide_default && self.is_hidden_default(typed, open, parts, at)?,
+            };
+            if is_default {
+                taken.push((at, std::mem::take(&mut parts[at])));
+            }
+        }
+        Ok(taken)
+    }
+
+    /// Whether `parts[at]` has no entry, and stored rows show that serde omits this value.
+    fn is_hidden_default(
+        &self,
+        typed: &dyn Typed,
+        open: &Open,
+        parts: &[Value],
+        at: usize,
+    ) -> Result<bool, String> {
+        let table = self.table(open.declared.name);
+        let entries = |prefix: &[u8], is_reversed, limit| {
+            open.store
+                .scan(&table, prefix, &key::above(prefix), is_reversed, limit)
+        };
+        let mut sought = parts[..=at].to_vec();
+        self.match_decimals(open, &mut sought, at + 1)?;
+        if !entries(&self.encode(&mut sought.clone())?, false, 1).is_empty() {
+            return Ok(false);
+        }
+        sought[at] = Value::Null;
+        let mut samples = entries(&self.encode(&mut sought)?, false, MAX_SAMPLED_ROWS);
+        // The rows under null may be variants without the field. The last entry is the most likely to have it.
+        if self.is_unique && !samples.is_empty() {
+            samples.extend(entries(&[], true, 1));
+        }
+        Ok(samples.iter().any(|entry| {
+            open.get(key::skip_parts(&entry.key, self.fields.len()))
+                .and_then(|row| RowProbe::new(typed, &row.value))
+                .is_some_and(|probe| probe.omits(&self.fields[at].source.member, &parts[at]))
+        }))
+    }
+
+    /// Whether a row under null has a value that `take_defaults` returned. Panics if the row's default is unknown.
+    pub(super) fn has_default(
+        &self,
+        typed: &dyn Typed,
+        json: &[u8],
+        at: usize,
+        value: &Value,
+    ) -> bool {
+        let field = &self.fields[at];
+        let name = &field.source.member;
+        let Some(probe) = RowProbe::new(typed, json).filter(|probe| probe.get(name).is_none())
+        else {
+            return false;
+        };
+        if field.source.default.is_some() {
+            return true;
+        }
+        probe.omits(name, value)
+            && match probe.absent(name) {
+                Some((_, default)) => field.are_equal(&default, value),
+                None => panic!(
+                    "the index `{}` cannot find the rows that omit {:.80}: remove `skip_serializing_if` from `{name}`",
+                    self.name,
+                    key::json(value)
+                ),
+            }
     }
 
     /// Converts the values of a lookup or a bound for the fields in which the index has hidden decimals. The first
@@ -280,7 +386,10 @@ impl Index {
                 continue;
             }
             let decimal = decimal::hidden_part(&parts[at]);
-            if decimal.is_none() && at < exact {
+            // The empty text sorts before all decimals, and a word such as "unlimited" sorts after them.
+            let is_word =
+                matches!(&parts[at], Value::Text(text) if text.is_empty() || text.as_str() >= ":");
+            if is_word || (decimal.is_none() && at < exact) {
                 continue;
             }
             let (table, prefix) = (
@@ -291,7 +400,7 @@ impl Index {
                 let [start, end] = [start, end].map(|rest| [&prefix, rest].concat());
                 !open.store.scan(&table, &start, &end, false, 1).is_empty()
             };
-            if !has_entry(&[key::BYTES], &[key::STRING]) {
+            if !has_entry(&[key::BYTES, b'-'], &[key::STRING]) {
                 continue;
             }
             let (name, plain) = (&field.source.member, key::encode(&parts[at..=at])?);
@@ -299,7 +408,7 @@ impl Index {
                 true => has_entry(&plain, &key::above(&plain)),
                 false => {
                     has_entry(&[key::FALSE], &[key::BYTES])
-                        || has_entry(&[key::STRING], &key::above(&[]))
+                        || has_entry(&[key::STRING], &[key::STRING, b':'])
                 }
             };
             assert!(
@@ -352,7 +461,7 @@ impl Index {
                 self.name
             )
         };
-        let part = |field: &IndexedField| field.part(row).map_err(named);
+        let part = |field: &IndexedField| field.part(row, self.is_unique).map_err(named);
         let mut parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
         let values = self.encode(&mut parts).map_err(named)?;
         Ok(IndexEntry {
@@ -367,11 +476,11 @@ impl Index {
             let member = &field.source.member;
             if row.members.get(member).is_none()
                 && field.warns_if_absent.take()
-                && field.part(row) == Ok(Value::Null)
+                && field.part(row, self.is_unique) == Ok(Value::Null)
             {
                 warn(&format!(
                     "a row is stored without `{member}`, so the index `{}` treats the field as null: if the row has a \
-                     value, index the name that serde writes",
+                     value, index the name that serde writes, and do not skip the field",
                     self.table(table)
                 ));
             }

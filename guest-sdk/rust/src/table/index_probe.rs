@@ -46,10 +46,20 @@ impl<'a> RowProbe<'a> {
         self.table.reread(&json).map_err(|why| why.to_string())
     }
 
-    fn get(&self, name: &str) -> Option<&Value> {
+    pub(super) fn get(&self, name: &str) -> Option<&Value> {
         self.members
             .iter()
             .find_map(|member| (member.0 == name).then_some(&member.1))
+    }
+
+    /// Whether the row has this field, and would be written without it if it had this value.
+    pub(super) fn omits(&self, name: &str, value: &Value) -> bool {
+        let is_dropped = |value: &Value| {
+            self.with(name, &[value])
+                .is_ok_and(|read| read.written.get(name).is_none())
+        };
+        // A row that has no such field drops every value.
+        is_dropped(value) && !is_dropped(&Value::Null)
     }
 
     /// Whether the field parses its text as a decimal number, which shows in that it drops a leading zero.

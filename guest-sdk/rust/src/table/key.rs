@@ -172,22 +172,11 @@ impl Keys {
         check_length(bytes?)
     }
 
-    pub(super) fn has_naive_part(&self) -> bool {
-        self.wanted.iter().any(|part| part.is_naive)
-    }
-
-    /// Encodes the key of a new row. Fails for a date with a signed year, whose text does not sort chronologically.
-    pub(super) fn storable(&self, key: &impl Serialize) -> Result<Vec<u8>, String> {
-        let key = self.encode(key)?;
-        for (position, part) in self.wanted.iter().enumerate() {
-            if part.is_naive && matches!(skip_parts(&key, position), [STRING, b'+' | b'-', ..]) {
-                return Err(format!(
-                    "the key {} would not sort chronologically: use a year from 0 to 9999, or make the key a `String`",
-                    display(&key)
-                ));
-            }
-        }
-        Ok(key)
+    /// Whether a key has a date with a signed year, whose text does not sort chronologically.
+    pub(super) fn has_signed_year(&self, key: &[u8]) -> bool {
+        self.wanted.iter().enumerate().any(|(position, part)| {
+            part.is_naive && matches!(skip_parts(key, position), [STRING, b'+' | b'-', ..])
+        })
     }
 
     /// Encodes the first parts of a key.

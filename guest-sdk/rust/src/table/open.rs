@@ -10,6 +10,7 @@ use super::declared::Declared;
 use super::fields::Typed;
 use super::index::IndexedRow;
 use super::key;
+use crate::environment::warn;
 use crate::store::{self, MAX_VALUE_BYTES, Row, Store};
 
 pub struct Open {
@@ -84,6 +85,15 @@ impl Open {
         result.ok()
     }
 
+    /// Warns once per table. This is not an error, because pagination and values of a fixed width work in text order.
+    pub(super) fn warn_of_text_order(&self, table: &str, problem: &str) {
+        if !self.has_warned.replace(true) {
+            warn(&format!(
+                "a range of `{table}` compares {problem}: store an integer instead"
+            ));
+        }
+    }
+
     pub(super) fn key<K: DeserializeOwned>(&self, key: &[u8]) -> Result<K, String> {
         self.declared
             .keys
@@ -111,6 +121,12 @@ impl Open {
         before: Option<&PreviousRow>,
         after: Option<&[u8]>,
     ) {
+        if self.declared.keys.has_signed_year(key) {
+            self.warn_of_text_order(
+                self.declared.name,
+                "dates as text, so years outside 0 to 9999 sort first",
+            );
+        }
         match after {
             Some(json) if self.or_refuse(check_size(key, json)).is_none() => return,
             Some(json) => store::put(self.declared.name, key, self.layout, json),

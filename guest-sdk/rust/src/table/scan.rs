@@ -6,12 +6,12 @@ use std::marker::PhantomData;
 
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::fields::Typed;
 use super::index::Index;
 use super::key::{self, PartType};
 use super::open::Open;
 use super::{Ref, Table, or_panic, time_text};
 use crate::Value;
-use crate::environment::warn;
 use crate::store::{IndexTarget, MAX_SCAN_BYTES, Row, Store};
 
 const FIRST_PAGE_ROWS: usize = 8;
@@ -54,6 +54,8 @@ struct Range {
     bounds: Vec<(Bound, Value)>,
     is_reversed: bool,
     limit: Option<usize>,
+    /// Those of `values` that the index lists under null, with their positions. Set when the scan begins.
+    defaults: Vec<(usize, Value)>,
 }
 
 enum Bound {
@@ -150,7 +152,7 @@ impl<'a, K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Itera
 
     fn next(&mut self) -> Option<Self::Item> {
         let open = self.table.flushed();
-        let stored = self.cursor.next(open, &mut |_| true)?;
+        let stored = self.cursor.next(self.table, open, &mut |_| true)?;
         let row = Ref(or_panic(self.table.decode(&stored)), PhantomData);
         Some((or_panic(open.key(&stored.key)), row))
     }
@@ -160,7 +162,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&Tab
     /// Collects copies of the rows. Changing a copy does not affect the table.
     pub fn to_vec(self) -> Vec<V> {
         let (open, mut cursor) = (self.table.flushed(), self.cursor);
-        let rows = std::iter::from_fn(|| cursor.next(open, &mut |_| true));
+        let rows = std::iter::from_fn(|| cursor.next(self.table, open, &mut |_| true));
         rows.map(|stored| or_panic(self.table.decode(&stored)))
             .collect()
     }
@@ -170,9 +172,9 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&mut
     /// Returns the next key and a mutable reference to its row. Each row is returned at most once.
     pub fn next_mut(&mut self) -> Option<(K, &mut V)> {
         let open = self.table.flushed();
-        let stored = self
-            .cursor
-            .next(open, &mut |key| self.seen.insert(key.to_vec()))?;
+        let stored = self.cursor.next(&*self.table, open, &mut |key| {
+            self.seen.insert(key.to_vec())
+        })?;
         Some((
             or_panic(open.key(&stored.key)),
             self.table.borrow_row(stored),
@@ -192,11 +194,16 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&mut
 impl Cursor {
     /// Returns the next row. A buffered page cannot become stale: the scan borrows the table, so only rows that were
     /// already returned can change.
-    fn next(&mut self, open: &Open, is_new: &mut dyn FnMut(&[u8]) -> bool) -> Option<Row> {
+    fn next(
+        &mut self,
+        typed: &dyn Typed,
+        open: &Open,
+        is_new: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Option<Row> {
         if self.pages.is_none() {
             let name = self.range.index.as_ref();
             let index = name.map(|name| &open.declared.indexes[find_index(open, name)]);
-            self.pages = open.or_refuse(self.range.pages(open, index));
+            self.pages = open.or_refuse(self.range.pages(typed, open, index));
         }
         let wanted = self
             .range
@@ -210,8 +217,15 @@ impl Cursor {
             };
             let key_bytes = key::skip_parts(&row.key, target.fields).len();
             row.key.drain(..row.key.len() - key_bytes);
+            let has_default = |(at, value): &(usize, Value)| {
+                let index = find_index(open, self.range.index.as_deref().unwrap_or_default());
+                open.declared.indexes[index].has_default(typed, &row.value, *at, value)
+            };
             // An entry without a row has an empty value.
-            if is_new(&row.key) && !row.value.is_empty() {
+            if is_new(&row.key)
+                && !row.value.is_empty()
+                && self.range.defaults.iter().all(has_default)
+            {
                 break row;
             }
         };
@@ -248,24 +262,15 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: PartType, part
     );
 }
 
-/// Panics if a bound of `start` or `end` would select the wrong rows, because the values sort as text.
+/// Warns if a bound of `start` or `end` may select the wrong rows, because the values sort as text.
 fn check_text_order(open: &Open, table: &str, wanted: PartType, bound: &str) {
-    // A bound such as "10.0." is not a value, and so asks for the order of texts.
-    assert!(
-        !wanted.is_unordered
-            || !bound.ends_with(|last: char| last.is_ascii_alphanumeric() || last == ':'),
-        "a range of `{table}` would compare {bound:.80?} as text, in which 10 sorts before 9: \
-         index an integer or a decimal field instead, or declare a `String` to compare texts"
-    );
-    if time_text::sorts_wrongly(bound) {
-        let problem = format!(
-            "a range of `{table}` compares times as text, which is not chronological: store an integer instead"
+    if wanted.is_unordered {
+        open.warn_of_text_order(
+            table,
+            "decimals, durations or IP addresses as text, so 10 sorts before 9",
         );
-        assert!(!wanted.has_custom_format, "{problem}");
-        // The order of texts is correct for a `String`, so this is only a warning, once per table.
-        if !open.has_warned.replace(true) {
-            warn(&problem);
-        }
+    } else if time_text::sorts_wrongly(bound) {
+        open.warn_of_text_order(table, "times as text, which is not chronological");
     }
 }
 
@@ -288,7 +293,12 @@ fn last_part(open: &Open, table: &str, position: usize) -> Option<Value> {
 }
 
 impl Range {
-    fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
+    fn pages(
+        &mut self,
+        typed: &dyn Typed,
+        open: &Open,
+        index: Option<&Index>,
+    ) -> Result<Pages, String> {
         let fields = index.iter().flat_map(|index| &index.fields);
         let fields = fields.map(|field| field.wanted);
         let of_key = open.declared.keys.wanted.iter().copied();
@@ -296,10 +306,13 @@ impl Range {
         let parts = |bound, from: usize| {
             or_panic(key::parts(bound, &kinds[from..]).map_err(|error| open.named(error)))
         };
-        let values = self
+        let mut values = self
             .values
             .as_ref()
             .map_or(Vec::new(), |values| parts(values, 0));
+        if let Some(index) = index {
+            self.defaults = index.take_defaults(typed, open, &mut values)?;
+        }
         let encode = |rest: &[Value]| -> Result<_, String> {
             let mut all = [&values, rest].concat();
             let Some(index) = index else {
@@ -325,15 +338,25 @@ impl Range {
         let base = encode(&[])?;
         let (mut start, mut end) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
-            let rest = parts(value, values.len());
+            let mut rest = parts(value, values.len());
             for (part, position) in rest.iter().zip(values.len()..) {
                 if let (Bound::Start | Bound::End, Value::Text(text)) = (bound, part) {
                     check_text_order(open, &table, kinds[position], text);
                     check_time_format(open, &table, position, text);
                 }
-                if !matches!(bound, Bound::Prefix) {
+                // A cursor comes from a stored row, whose year may be above 9999.
+                let is_cursor = matches!((bound, part), (Bound::After, Value::Text(text)) if text.starts_with('+'));
+                if !is_cursor && !matches!(bound, Bound::Prefix) {
                     check_bound(open, &table, position, kinds[position], part);
                 }
+            }
+            // A cursor that ends with a row's key continues from that row's entry.
+            if let (Bound::After, Some(index)) = (bound, index)
+                && values.len() + rest.len() > index.fields.len()
+            {
+                let mut all = [&values[..], &rest].concat();
+                index.take_defaults(typed, open, &mut all)?;
+                rest = all.split_off(values.len());
             }
             let at = encode(&rest)?;
             match bound {

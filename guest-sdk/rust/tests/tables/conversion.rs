@@ -293,21 +293,23 @@ fn a_year_above_9999_is_not_a_bound_for_naive_keys() {
 }
 
 #[test]
-fn a_date_that_would_sort_wrongly_is_not_stored_as_a_key() {
+fn a_date_of_any_year_is_a_key() {
     for day in ["+262142-12-31", "-0044-03-15"] {
-        let mut days = table!(<(u8, chrono::NaiveDate), u8>, [((1, "9999-12-31"), 0)]);
-        refused(days.call("add", [json!([((1, day), 0)])]), "0 to 9999");
+        let days = table!(<chrono::NaiveDate, u8>, [("9999-12-31", 0), (day, 1)]);
+        let key: chrono::NaiveDate = serde_json::from_value(json!(day)).unwrap();
+        assert_eq!(*days.state().rows.get(&key).unwrap(), 1);
+        assert_eq!(days.state().rows.iter().after(Some(day)).to_vec(), [0]);
         let texts = table!(<String, u8>, [(day, 0)]);
-        let error = refusal!(texts, <chrono::NaiveDate, u8>).unwrap();
-        assert!(error.contains("0 to 9999"), "{error}");
+        assert_eq!(refusal!(texts, <chrono::NaiveDate, u8>), None);
     }
 }
 
 #[test]
-#[should_panic = "10 sorts before 9"]
-fn decimal_keys_have_no_ranges() {
-    let harness = table!(<rust_decimal::Decimal, u8>, [("10", 0)]);
-    harness.state().rows.iter().start("9").count();
+fn decimal_and_address_keys_are_paged_in_text_order() {
+    let prices = table!(<rust_decimal::Decimal, u8>, [("1", 0), ("10", 1), ("9", 2)]);
+    assert_eq!(prices.state().rows.iter().start("10").to_vec(), [1, 2]);
+    let hosts = table!(<IpAddr, u8>, [("::1", 0), ("::10", 1), ("::9", 2)]);
+    assert_eq!(hosts.state().rows.iter().start("::10").to_vec(), [1, 2]);
 }
 
 #[test]

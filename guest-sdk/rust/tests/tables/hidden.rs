@@ -151,16 +151,31 @@ fn a_custom_time_in_rfc_3339_is_compared_as_an_instant() {
 }
 
 #[test]
-#[should_panic = "not chronological"]
-fn dates_that_end_with_the_year_have_no_ranges() {
-    let harness = table!(#[index(at)] <u32, At<Day>>, rows_at(&["01/02/2026"]));
-    harness
-        .state()
-        .rows
-        .iter()
-        .index("at")
-        .start("31/01/2026")
-        .count();
+fn dates_that_end_with_the_year_are_paged_in_text_order() {
+    let harness = table!(#[index(at)] <u32, At<Day>>, rows_at(&["01/02/2026", "31/01/2026"]));
+    assert_eq!(
+        ids(harness.state().rows.iter().index("at").start("31/01/2026")),
+        [1]
+    );
+}
+
+#[test]
+fn decimals_and_words_are_paged_together() {
+    custom!(Limit, |text| Some(
+        text.parse::<u8>()
+            .map_or(text.into(), |limit| limit.to_string())
+    )
+    .filter(|_| text != "1a"));
+    let limits = ["", "9", "10", "unlimited"];
+    let harness = table!(#[index(at)] <u32, At<Limit>>, rows_at(&limits));
+    for (id, limit) in (0..).zip(limits) {
+        let rows = &harness.state().rows;
+        assert_eq!(ids(rows.by("at", limit)), [id]);
+        assert_eq!(
+            ids(rows.iter().index("at").start(limit)),
+            Vec::from_iter(id..4)
+        );
+    }
 }
 
 #[test]
@@ -202,10 +217,14 @@ struct Skipped<T: Default + PartialEq> {
 fn a_flattened_field_is_indexed_as_its_omitted_default() {
     macro_rules! check {
         ($Field:ty, $other:expr) => {
-            let mut harness = table!(#[unique(at)] <u32, Flat<Skipped<$Field>>>, json!([[0, {}]]));
-            assert_eq!(ids(harness.state().rows.by("at", <$Field>::default())), [0]);
-            refused(harness.call("add", [json!([[1, {}]])]), "is unique");
-            harness.call("add", [json!([[0, {"at": $other}], [1, {}]])]).unwrap();
+            check!(index, $Field, $other);
+            check!(unique, $Field, $other);
+        };
+        ($kind:ident, $Field:ty, $other:expr) => {
+            let mut harness = table!(#[$kind(at)] <u32, Flat<Skipped<$Field>>>, json!([[0, {}], [1, {}]]));
+            assert_eq!(ids(harness.state().rows.by("at", <$Field>::default())), [0, 1]);
+            assert_eq!(harness.state().rows.by("at", $other).count(), 0);
+            harness.call("add", [json!([[0, {"at": $other}]])]).unwrap();
             assert_eq!(ids(harness.state().rows.by("at", <$Field>::default())), [1]);
         };
     }
@@ -217,15 +236,33 @@ fn a_flattened_field_is_indexed_as_its_omitted_default() {
 }
 
 #[test]
-fn a_default_that_cannot_be_found_refuses_the_row() {
+#[should_panic = "cannot find the rows that omit \"2.50\""]
+fn an_unknown_default_fails_only_its_own_lookup() {
     // Without `Debug`, nothing shows the default price.
     #[derive(Serialize, Deserialize)]
     struct Row(Flat<Skipped<Price>>);
     let mut harness = table!(#[index(at)] <u32, Row>, rows_at(&["1"]));
-    refused(
-        harness.call("add", [json!([[1, {}]])]),
-        "skip_serializing_if",
-    );
+    harness.call("add", [json!([[1, {}]])]).unwrap();
+    let rows = &harness.state().rows;
+    assert_eq!(ids(rows.by("at", "1")), [0]);
+    assert_eq!(rows.by("at", "2").count(), 0);
+    rows.by("at", Price::default()).count();
+}
+
+#[test]
+fn a_lookup_of_a_unique_default_skips_variants_without_the_field() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Row {
+        With(Skipped<u8>),
+        Without {},
+    }
+    let mut rows = Vec::from_iter((0..20).map(|id| (id, json!({"kind": "Without"}))));
+    for (id, at) in [(9, 0), (10, 1), (12, 0)] {
+        rows[id].1 = json!({"kind": "With", "at": at});
+    }
+    let harness = table!(#[unique(at)] <u32, Row>, rows);
+    assert_eq!(ids(harness.state().rows.by("at", 0).limit(2)), [9, 12]);
 }
 
 #[test]

@@ -40,6 +40,7 @@ methods! {
         #[index(unit, paid)]
         #[index(team)]
         #[unique(group)]
+        #[unique(email)]
         accounts: Table<u32, Account>,
     }
 
@@ -87,29 +88,26 @@ fn an_upgrade_indexes_the_defaults_of_stored_rows() {
 }
 
 #[test]
-fn a_unique_index_counts_an_omitted_default_as_a_value() {
-    let rows = json!([[1, {}], [2, {"email": "a"}]]);
-    let mut harness = table!(#[unique(email)] <u32, Account>, rows);
-    assert_eq!(ids(harness.state().rows.by("email", "")), [1]);
-    for row in [json!({}), json!({"email": "a"})] {
-        refused(harness.call("add", [json!([(3, row)])]), "is unique");
-    }
+fn a_unique_index_allows_many_rows_to_omit_its_field() {
+    let mut bank = bank();
+    bank.call("set", (4, json!({}))).unwrap();
+    assert_eq!(ids(bank.state().accounts.by("email", "")), [1, 3, 4]);
+    refused(bank.call("set", (4, json!({"email": "a"}))), "is unique");
+    let scan = bank.state().accounts.iter().index("email");
+    assert_eq!(ids(scan.after(Some(("", 1)))), [3, 4, 2]);
 }
 
 #[test]
-fn an_option_lets_many_stored_rows_omit_a_unique_field() {
-    #[derive(Serialize, Deserialize)]
-    struct User<T: Default + PartialEq> {
-        #[serde(default, skip_serializing_if = "is_default")]
-        email: T,
-    }
-    methods! { struct Same { #[unique(email)] rows: Table<u32, User<String>> } impl Same {} }
-    methods! { struct Next { #[unique(email)] rows: Table<u32, User<Option<String>>> } impl Next {} }
-    let old = table!(<u32, User<String>>, json!([[1, {}], [2, {}]]));
-    let error = old.upgrade::<Same>().unwrap_err().to_string();
-    assert!(error.contains("is unique"), "{error}");
-    let next = old.upgrade::<Next>().unwrap();
-    assert_eq!(ids(next.state().rows.by("email", None::<&str>)), [1, 2]);
+fn an_upgrade_allows_many_rows_to_omit_a_unique_field() {
+    methods! { struct Next { #[unique(currency, paid)] accounts: Table<u32, Account> } impl Next {} }
+    let next = bank().upgrade::<Next>().unwrap();
+    let accounts = &next.state().accounts;
+    assert_eq!(ids(accounts.by("currency,paid", "EUR")), [1, 3]);
+    assert_eq!(
+        ids(accounts.by("currency,paid", ("EUR", false)).after(Some(1))),
+        [3]
+    );
+    assert_eq!(accounts.by("currency,paid", ("EUR", true)).count(), 0);
 }
 
 #[test]
