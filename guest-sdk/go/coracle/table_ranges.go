@@ -61,7 +61,8 @@ func (s *selection) bound(t *table, values []any) string {
 	return view(list)
 }
 
-// checkOrder panics if a bound of an index scan has a type whose text has another order than its values.
+// checkOrder warns if a bound of an index scan has a type whose text has another order than its values.
+// Pagination works in either order, so this is not an error.
 func (s *selection) checkOrder(bound []any) {
 	for at, value := range bound {
 		if s.index == nil || len(s.prefix)+at >= len(s.index.fields) || value == nil {
@@ -70,8 +71,8 @@ func (s *selection) checkOrder(bound []any) {
 		// Comparing names keeps these packages out of plugins that do not use them.
 		switch strings.TrimPrefix(reflect.TypeOf(value).String(), "*") {
 		case "big.Rat", "net.IP", "netip.Addr":
-			panic(fmt.Sprintf("the index `%s` would compare a %T as text, in which 10 sorts before 9; "+
-				"index an integer, a decimal or a []byte instead", s.index.table, value))
+			warnOnce(fmt.Sprintf("an index compares a %T as text, in which 10 sorts before 9; "+
+				"index an integer, a decimal or a []byte instead", value))
 		}
 	}
 }
@@ -82,6 +83,9 @@ func (x *tableIndex) checkTextBound(f indexedField, text string) {
 	case f.order == byUnderlyingValue && f.underlyingPart(appendQuoted(nil, text)) != nil:
 		return
 	case f.order == byDecimal && (text == "" || sortableDecimal(text) != ""):
+		return
+	case f.order == byDecimal && text >= ":" && formatOf(p) != "decimal":
+		// A custom type may also write a word such as "unlimited", which sorts after all numbers.
 		return
 	case f.order == byDecimal, f.order == byUnderlyingValue && isInteger(p):
 		panic(fmt.Sprintf("the index `%s` does not accept the bound %.80q for `%s`; pass a %s",

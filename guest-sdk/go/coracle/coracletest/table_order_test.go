@@ -97,6 +97,7 @@ func (p *price) UnmarshalText(text []byte) (err error) {
 func TestAnIndexOrdersCustomDecimalsByValue(t *testing.T) {
 	h := checkIndexOrder(t, price{1.5, 2}, price{9, 0}, price{10, 1})
 	change(h, func(s *indexed[valueRow[price]]) { same(t, keysOf(s.Rows.By("N", price{1.5, 1})), []int{2}) })
+	change(h, func(s *indexed[valueRow[price]]) { same(t, keysOf(s.Rows.By("N").Below("~")), []int{2, 1, 0}) })
 	checkIndexOrder[address](t, "1.5", "1.50", "10")
 }
 
@@ -105,11 +106,9 @@ func TestAnIndexOrdersBytesByValue(t *testing.T) {
 	change(h, func(s *indexed[valueRow[[]byte]]) { same(t, keysOf(s.Rows.By("N", "/w==")), []int{0}) })
 }
 
-func TestAValueThatSortsAsTextIsNotABound(t *testing.T) {
-	type state = indexed[valueRow[netip.Addr]]
-	h, bound := New(t, serving[state]()), netip.MustParseAddr("127.0.0.9")
-	failsWith(t, try(h, "ask", func(s *state) { s.Rows.By("N").From(bound).First() }), "10 sorts before 9")
-	change(h, func(s *state) { s.Rows.By("N").After(bound, 1).First() })
+func TestAddressesAndFractionsArePagedInTextOrder(t *testing.T) {
+	checkIndexOrder(t, netip.MustParseAddr("::1"), netip.MustParseAddr("::10"), netip.MustParseAddr("::9"))
+	checkIndexOrder(t, big.NewRat(1, 2), big.NewRat(1, 3), big.NewRat(2, 3))
 }
 
 type mailTime struct{ time.Time }
