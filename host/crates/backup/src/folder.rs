@@ -190,10 +190,15 @@ impl Folder {
         Ok(entries)
     }
 
-    /// Removes files durably.
-    pub(crate) fn remove(&self, paths: &[String]) -> io::Result<()> {
+    /// Removes files durably. Fails as soon as `holds_lock` is false.
+    pub(crate) fn remove(&self, paths: &[String], holds_lock: impl Fn() -> bool) -> io::Result<()> {
         let mut folders = BTreeSet::new();
         for path in paths.iter().map(|path| self.root.join(path)) {
+            if !holds_lock() {
+                return Err(io::Error::other(
+                    "the lock was lost while files were being deleted: try again",
+                ));
+            }
             match fs::remove_file(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 removed => folders.extend(removed.map(|()| path.parent().map(Path::to_owned))?),

@@ -8,7 +8,10 @@
 //!
 //! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
+use std::future::poll_fn;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt as _;
@@ -37,11 +40,38 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The maximum number of times that one operation acquires the lock.
 const MAX_ACQUISITIONS: u32 = 3;
 
-/// Runs `work` under the lock, passing the store's time in Unix seconds. If an outage causes the lock to be lost,
-/// `work` is cancelled and restarted.
+/// One acquisition of the lock.
+#[derive(Debug, Clone)]
+pub(crate) struct Lease {
+    /// The store's time at the acquisition, in Unix seconds.
+    pub(crate) acquired_at: i64,
+    /// The local time of the last renewal. The reference dangles once the work has ended or was cancelled.
+    renewed_at: Weak<Mutex<SystemTime>>,
+}
+
+impl Lease {
+    /// Returns whether the lock is still held. Blocking tasks must ask, because they cannot be cancelled.
+    pub(crate) fn is_valid(&self) -> bool {
+        !self.remaining().is_zero()
+    }
+
+    fn remaining(&self) -> Duration {
+        self.renewed_at.upgrade().map_or(Duration::ZERO, |time| {
+            remaining_lease(*time.lock().unwrap_or_else(PoisonError::into_inner))
+        })
+    }
+
+    fn set_renewed_at(&self, began: SystemTime) {
+        if let Some(time) = self.renewed_at.upgrade() {
+            *time.lock().unwrap_or_else(PoisonError::into_inner) = began;
+        }
+    }
+}
+
+/// Runs `work` under the lock. If an outage causes the lock to be lost, `work` is cancelled and restarted.
 pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
     repository: &Repository,
-    work: impl Fn(i64) -> F,
+    work: impl Fn(Lease) -> F,
 ) -> Result<T, Error> {
     let lock_path = format!("{LOCKS}/{}", Hash(random()?));
     for _ in 0..MAX_ACQUISITIONS {
@@ -50,12 +80,22 @@ pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
             .shared
             .waits_for_lock
             .store(false, Ordering::Relaxed);
-        let (lease_start, now) = acquired?;
+        let (lease_start, acquired_at) = acquired?;
+        let renewed_at = Arc::new(Mutex::new(lease_start));
+        let lease = Lease {
+            acquired_at,
+            renewed_at: Arc::downgrade(&renewed_at),
+        };
+        let expired = poll_fn(|_| match lease.is_valid() {
+            true => Poll::Pending,
+            false => Poll::Ready(()),
+        });
         let done = tokio::select! {
-            // After a suspension, check the lease before resuming the work.
+            // Check the lease whenever the work resumes, because timers stand still while the machine is suspended.
             biased;
-            () = renew(repository, &lock_path, lease_start) => continue,
-            done = work(now) => done,
+            () = expired => continue,
+            () = renew(repository, &lock_path, &lease) => continue,
+            done = work(lease.clone()) => done,
         };
         // If the release fails, the lock expires.
         let _ignored = timeout(LEASE, release(repository, &lock_path)).await;
@@ -116,25 +156,85 @@ async fn release(repository: &Repository, lock_path: &str) -> Result<(), Error> 
 }
 
 /// Renews the lock periodically, and returns when it is lost.
-async fn renew(repository: &Repository, lock_path: &str, mut lease_start: SystemTime) {
+async fn renew(repository: &Repository, lock_path: &str, lease: &Lease) {
     loop {
-        sleep(RENEWAL_INTERVAL.min(remaining_lease(lease_start))).await;
+        sleep(RENEWAL_INTERVAL.min(lease.remaining())).await;
         let began = SystemTime::now();
         let renewed = timeout(
-            remaining_lease(lease_start),
+            lease.remaining(),
             repository.store.put(lock_path, Vec::new()),
         );
-        if remaining_lease(lease_start).is_zero()
-            || !matches!(renewed.await, Ok(Ok(())))
-            || remaining_lease(lease_start).is_zero()
-        {
+        if !lease.is_valid() || !matches!(renewed.await, Ok(Ok(()))) || !lease.is_valid() {
             return;
         }
-        lease_start = began;
+        lease.set_renewed_at(began);
     }
 }
 
 /// Returns the remaining lease time. Uses the wall clock, which includes time spent suspended.
 fn remaining_lease(lease_start: SystemTime) -> Duration {
     LEASE.saturating_sub(lease_start.elapsed().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::fs;
+
+    use super::*;
+    use crate::Location;
+
+    async fn repository_in(folder: &tempfile::TempDir) -> Repository {
+        let location = Location::Folder(folder.path().to_owned());
+        Repository::create(&location, None).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn work_restarts_if_its_lease_expires_before_a_timer_fires() {
+        let folder = tempfile::tempdir().unwrap();
+        let attempts = Cell::new(0);
+        let work = async |lease: Lease| {
+            if attempts.replace(attempts.get() + 1) == 0 {
+                lease.set_renewed_at(SystemTime::now() - LEASE);
+            }
+            tokio::task::yield_now().await;
+            Ok(lease.is_valid())
+        };
+
+        assert!(hold(&repository_in(&folder).await, &work).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn cancelling_the_work_ends_its_lease() {
+        let folder = tempfile::tempdir().unwrap();
+        let repository = repository_in(&folder).await;
+        let (kept, started) = (RefCell::new(None), tokio::sync::Notify::new());
+        let work = |lease| {
+            kept.replace(Some(lease));
+            started.notify_one();
+            std::future::pending::<Result<(), Error>>()
+        };
+
+        tokio::select! {
+            ended = hold(&repository, work) => panic!("{ended:?}"),
+            () = started.notified() => {}
+        }
+
+        assert!(!kept.take().unwrap().is_valid());
+    }
+
+    #[tokio::test]
+    async fn a_deletion_stops_when_the_lock_is_lost() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = repository_in(&folder).await.store;
+        let names = ["first", "second"].map(String::from);
+        let [first, second] = names.clone().map(|name| folder.path().join(name));
+        fs::write(&first, "").unwrap();
+        fs::write(&second, "").unwrap();
+
+        let deleted = store.delete_while(names.into(), move || first.exists());
+
+        assert!(deleted.await.is_err());
+        assert!(second.exists());
+    }
 }

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::findings::{FINDINGS, FindingsUpdate};
 use crate::folder::temp_file_target;
+use crate::lock::Lease;
 use crate::manifest::{HEAD_BYTES, MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
 use crate::published::{COMPLETE, PUBLISHED, RECORD_EXTENSION, RecordChanges};
@@ -123,8 +124,8 @@ impl Repository {
         if mode == Pruning::DryRun {
             return Ok(self.plan((mode, choose), &empty_plan, now).await?.pruned);
         }
-        match lock::hold(self, |now| {
-            self.execute_prune((mode, choose), &empty_plan, now)
+        match lock::hold(self, |lease| {
+            self.execute_prune((mode, choose), &empty_plan, lease)
         })
         .await
         {
@@ -135,8 +136,8 @@ impl Repository {
         // free space.
         let first = self.plan((mode, choose), &empty_plan, now).await?;
         self.remove_manifests(&first).await?;
-        let mut pruned = lock::hold(self, |now| {
-            self.execute_prune((mode, &|_| Vec::new()), &first, now)
+        let mut pruned = lock::hold(self, |lease| {
+            self.execute_prune((mode, &|_| Vec::new()), &first, lease)
         })
         .await?;
         pruned.removed = first.pruned.removed;
@@ -177,11 +178,15 @@ impl Repository {
         &self,
         (mode, choose): (Pruning, Selector<'_>),
         earlier: &Plan,
-        now: i64,
+        lease: Lease,
     ) -> Result<Pruned, Error> {
-        let plan = self.plan((mode, choose), earlier, now).await?;
+        let plan = self
+            .plan((mode, choose), earlier, lease.acquired_at)
+            .await?;
         self.remove_manifests(&plan).await?;
-        self.store.delete(plan.files).await?;
+        self.store
+            .delete_while(plan.files, move || lease.is_valid())
+            .await?;
         // Ignore a failure, since the disk may still be full. The next backup or prune makes the same changes.
         let _postponed = self.update_records(&plan.records).await;
         // Ignore a failure: stale findings about deleted files are harmless.

@@ -246,11 +246,22 @@ impl Store {
     }
 
     pub(crate) async fn delete(&self, paths: Vec<String>) -> Result<(), Error> {
+        self.delete_while(paths, || true).await
+    }
+
+    /// Deletes files that may be deleted only under the repository lock.
+    ///
+    /// Dropping the future stops a deletion in S3. A deletion in a directory runs on until `holds_lock` is false.
+    pub(crate) async fn delete_while(
+        &self,
+        paths: Vec<String>,
+        holds_lock: impl Fn() -> bool + Send + 'static,
+    ) -> Result<(), Error> {
         let bucket = match &self.kind {
             _ if paths.is_empty() => return Ok(()),
             Kind::Folder(folder) => {
                 return self
-                    .in_folder(folder, move |folder| folder.remove(&paths))
+                    .in_folder(folder, move |folder| folder.remove(&paths, holds_lock))
                     .await;
             }
             Kind::S3(bucket) => bucket,

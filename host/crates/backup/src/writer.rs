@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::findings::FindingsUpdate;
 use crate::key::SEAL_BYTES;
+use crate::lock::Lease;
 use crate::manifest::{MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
 use crate::published::{COMPLETE, RecordChanges};
@@ -127,7 +128,10 @@ impl Writer {
         while self.writing.join_next().await.is_some() {}
         let (repository, added) = (&self.repository, &self.added);
         // Ignore cleanup errors, because the original error is more useful.
-        let _stay = lock::hold(repository, |_| delete_written_chunks(repository, added)).await;
+        let _stay = lock::hold(repository, |lease| {
+            delete_written_chunks(repository, added, lease)
+        })
+        .await;
         error
     }
 
@@ -171,13 +175,20 @@ impl Writer {
     }
 }
 
-/// Deletes the chunks unless a backup exists, since it may now refer to them. The caller holds the lock.
-async fn delete_written_chunks(repository: &Repository, chunks: &[Hash]) -> Result<(), Error> {
+/// Deletes the chunks unless a backup exists, since it may now refer to them.
+async fn delete_written_chunks(
+    repository: &Repository,
+    chunks: &[Hash],
+    lease: Lease,
+) -> Result<(), Error> {
     if !repository.backups().await?.is_empty() {
         return Ok(());
     }
     let paths = Vec::from_iter(chunks.iter().copied().map(chunk_path));
-    repository.store.delete(paths).await
+    repository
+        .store
+        .delete_while(paths, move || lease.is_valid())
+        .await
 }
 
 async fn check_whole(repository: &Repository, manifest: &Manifest) -> Result<(), Error> {
