@@ -95,6 +95,8 @@ def test_the_manuals_way_to_a_folder_for_backups(server, tmp_path):
     server("coracle health --wait 1m; coracle fsm create kv /mnt/kv.wasm")
     inside = "nsenter -m -t $(systemctl show coracle --value -p MainPID)"
     assert "Read-only" in server(f"{inside} touch /srv/backups/file 2>&1 || true")
+    for folder in ["/tmp/backups", "/var/tmp/backups"]:
+        assert "private temporary" in server(f"! coracle backup schedule {folder} --every 1h --keep 2 2>&1")
 
     section = (ROOT / "docs/operators/containers.md").read_text().split("### Backup directory")[1]
     server(section.split("```")[1].removeprefix("sh"))

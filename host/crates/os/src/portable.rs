@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::Usage;
@@ -112,3 +112,8 @@ pub fn usage() -> Usage {
 pub fn give_large_pieces_back() {}
 
 pub fn trim() {}
+
+/// Returns false, because only Linux gives services private temporary directories.
+pub fn is_in_private_tmp(_: &Path) -> bool {
+    false
+}

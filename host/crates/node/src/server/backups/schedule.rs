@@ -30,7 +30,12 @@ pub(super) enum OpenError {
     Repository(#[from] coracle_backup::Error),
     #[error("{0} is gone or not mounted here: mount it on every node, or set the schedule again")]
     Gone(Location),
-    #[error("the key was not read: {0}")]
+    #[error(
+        "{0} is in the node's private temporary directory, which is deleted when the service stops: choose a \
+         directory outside /tmp and /var/tmp"
+    )]
+    Temporary(Location),
+    #[error("the key or the location was not read: {0}")]
     Task(#[from] JoinError),
 }
 
@@ -185,6 +190,11 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
 /// Opens the schedule's repository with this node's key and credentials, creating it if necessary.
 async fn open(schedule: &directory::BackupSchedule) -> Result<Repository, OpenError> {
     let (location, key) = location_and_key(schedule).await?;
+    if let Location::Folder(path) = location.clone()
+        && spawn_blocking(move || coracle_os::is_in_private_tmp(&path)).await?
+    {
+        return Err(OpenError::Temporary(location));
+    }
     Ok(Repository::create(&location, key).await?)
 }
 
