@@ -8,7 +8,7 @@ import { build } from "esbuild";
 import { OTHER_KIND } from "./coracle/kind.js";
 import { explained } from "./coracle/lacks.js";
 import { localeWarning } from "./coracle/locale-warning.js";
-import { announced, docsOf, revealed, withoutAsyncCycles } from "./coracle/rewrite.js";
+import { announced, docsOf, revealed, withClassNames, withoutAsyncCycles } from "./coracle/rewrite.js";
 
 const [contract, output] = process.argv.slice(2);
 
@@ -101,7 +101,9 @@ async function bundle(hasMethods, source, hasTables = false) {
   places = placesOf(code, sourceMap);
   warning = localeWarning(code, sourceMap, source);
   const lines = new Set(places.map(([line]) => line));
-  const rewritten = withoutAsyncCycles(revealed(code, (line) => lines.has(line)));
+  const isAuthors = (line) => lines.has(line);
+  const originalName = (line, column) => sourceMap.findEntry(line, column).name;
+  const rewritten = withoutAsyncCycles(withClassNames(revealed(code, isAuthors), isAuthors, originalName));
   return `${rewritten}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;
 }
 
@@ -160,8 +162,29 @@ async function component(code, hasMethods) {
     const made = await componentize({ witPath, jsSource: code, sync: true, disableGc: true });
     // `coracle build` computes the source digest from this file, which must cover everything that the engine is given.
     writeFileSync(`${output}.inputs`, JSON.stringify([wit, code]));
-    return made.component;
+    return withSignedComparison(Buffer.from(made.component));
   } finally {
     rmSync(witPath);
   }
+}
+
+/**
+ * Corrects `js_bigint_float64_cmp` in the QuickJS of componentize-qjs 0.5.0, where `-5n < -100.5` is true: when the
+ * exponents differ, that function ignores the common sign. The replacement has the same length, so no offset changes.
+ */
+function withSignedComparison(component) {
+  const bytes = (instructions) => Buffer.from(instructions.replaceAll(" ", ""), "hex");
+  // if (a != b) return a < b ? -1 : 1
+  const faulty = bytes("28020c 2200 2005 41ff07 6b 2202 47 0440 417f 4101 2000 2002 48 1b 2102 0c01 05 0b");
+  // if (a - b) return (a - b < 0) ^ isNegative ? -1 : 1
+  const correct = bytes("28020c 2005 41ff07 6b 6b 2202 0440 417f 4101 2002 4100 48 2003 73 1b 2102 0c01 0b");
+  const at = component.indexOf(faulty);
+  if (at >= 0) component.set(correct, at);
+  else {
+    console.error(
+      "warning: this version of componentize-qjs may compare a negative BigInt with a Number incorrectly. " +
+        "Run `npm install --save-dev --save-exact componentize-qjs@0.5.0`, which the build corrects.",
+    );
+  }
+  return component;
 }

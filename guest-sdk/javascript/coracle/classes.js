@@ -35,6 +35,13 @@ const build = {
   reveal(Class, privates) {
     revealed.set(Class, privates);
   },
+
+  /** @param {Function} Class @param {string} bundled @param {string} original */
+  rename(Class, bundled, original) {
+    // The class may have a static method or getter called `name`.
+    if (Object.getOwnPropertyDescriptor(Class, "name")?.value !== bundled) return;
+    Object.defineProperty(Class, "name", { value: original });
+  },
 };
 if ("coracleBuild" in globalThis) {
   throw new TypeError(
@@ -240,7 +247,7 @@ export class Layout {
       this.mentioned.add(unescaped(name));
     }
     this.isOpen ||= /\bthis\[.*\] (?:\?\?|\|\|)?= |\b(?:assign|defineProperty|Reflect\.set)\(\s*this,/.test(code);
-    this.escapes ||= /(?<!\.bind|\.reveal)[(,=]\s*this\s*[,);]/.test(code);
+    this.escapes ||= /(?<!\.bind|\.reveal|coracleBuild\.rename)[(,=]\s*this\s*[,);]/.test(code);
   }
 
   /** Returns whether the class has a field with this name in the current build. @param {string} name */

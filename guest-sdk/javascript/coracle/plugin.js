@@ -267,6 +267,21 @@ globals.crypto = {
   },
 };
 
+/**
+ * QuickJS's generator. Only the build may use it, because every instance would continue with the same numbers.
+ * @type {(() => number) | undefined}
+ */
+let buildTimeRandom = Math.random;
+
+const random = () => {
+  if (buildTimeRandom) return buildTimeRandom();
+  const [high, low] = new Uint32Array(environment.random(8).buffer);
+  return (high * 2 ** 21 + (low >>> 11)) / 2 ** 53;
+};
+
+// Packages such as lodash keep a reference to this function when they are imported.
+Math.random = random;
+
 globals.Promise = Eventual;
 globals.queueMicrotask = enqueue;
 
@@ -316,9 +331,7 @@ function initInstance() {
   for (const [level, line] of buildTimeLog ?? []) write(level, toBytes(line));
   buildTimeLog = undefined;
   takeOver();
-  // Replace QuickJS's generator, whose internal state is not saved in snapshots.
-  Math.random = () => {
-    const [high, low] = new Uint32Array(environment.random(8).buffer);
-    return (high * 2 ** 21 + (low >>> 11)) / 2 ** 53;
-  };
+  buildTimeRandom = undefined;
+  // A module may have installed its own generator, whose state is not saved in snapshots.
+  Math.random = random;
 }

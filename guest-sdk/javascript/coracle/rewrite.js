@@ -99,6 +99,29 @@ export function revealed(bundle, isAuthors) {
   });
 }
 
+/** The first line of a top-level class in a bundle, with its variable and its own name, if it has one. */
+const CLASS_HEAD = /^var (\S+) = class (?:(?!extends )([^\s{]+) )?.*[{}]$/;
+
+/**
+ * Restores the `name` of the author's classes. esbuild renames `Paid` to `_Paid` if the class refers to itself, and to
+ * `Paid2` if another file has that name. Its option `keepNames` would cost fuel for every closure.
+ * @param {string} bundle
+ * @param {(line: number) => boolean} isAuthors
+ * @param {(line: number, column: number) => string | undefined} originalName Takes a zero-based position.
+ */
+export function withClassNames(bundle, isAuthors, originalName) {
+  const lines = bundle.split("\n").map((text, index) => {
+    const [head, variable, actual = variable] = CLASS_HEAD.exec(text) ?? [];
+    if (!head || !isAuthors(index + 1)) return text;
+    // An open parenthesis or a second class means that the `extends` clause continues on the next line.
+    if (text.split("(").length !== text.split(")").length || / extends class /.test(text)) return text;
+    const name = originalName(index, "var ".length) ?? variable;
+    if (actual === name || (actual !== variable && !actual.startsWith(`_${name}`))) return text;
+    return `${text} static { coracleBuild.rename(this, "${actual}", "${name}"); }`;
+  });
+  return lines.join("\n");
+}
+
 /** Patches esbuild's `async` helper so that calls create no reference cycles. @param {string} bundle */
 export function withoutAsyncCycles(bundle) {
   const header = "var __async = (__this, __arguments, generator) => {";
