@@ -81,7 +81,6 @@ def machine(
     module = sys.modules[cls.__module__]
     names.adopt(module)
     definition = Definition(cls, migrate, events or {}, dropped_tables)
-    host.prepare(module)
     # componentize-py calls this for each export after the module has run, when all annotations can be resolved.
     vars(module)["Machine"] = cache(definition.plugin)
     if host.environment is None:

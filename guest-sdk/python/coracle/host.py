@@ -1,12 +1,13 @@
 """What a machine may ask of the host."""
 
 import logging
+import os
 import random
 import sys
-from types import ModuleType
+from types import BuiltinMethodType, MethodType, ModuleType
 from typing import Any
 
-from .options import HostRandom, refuse_what_is_ignored
+from .options import HostRandom, format_time, refuse_what_is_ignored, strftime
 
 environment: Any = None
 log: Any = None
@@ -96,12 +97,30 @@ def prepare(module: ModuleType) -> None:
     generator = random._inst  # type: ignore
     generator.__class__ = HostRandom
     for name, value in [*vars(module).items()]:
-        if getattr(value, "__self__", None) is generator:
+        if type(value) in (BuiltinMethodType, MethodType) and value.__self__ is generator:
             setattr(module, name, getattr(generator, value.__name__))
 
 
+def prepare_loaded_modules() -> None:
+    """Replaces functions in `random` and `time`, and in the modules that have already imported them by name."""
+    for module in [*sys.modules.values()]:
+        if type(module) is ModuleType:
+            prepare(module)
+            if vars(module).get("strftime") is format_time:
+                vars(module)["strftime"] = strftime
+
+
+def reseed() -> None:
+    """Seeds Python's own generator from the log entry, so that a new instance does not repeat an earlier one's numbers.
+
+    That generator remains reachable through references that `prepare` cannot replace, such as default arguments.
+    """
+    if environment is not None:
+        random.Random.seed(vars(random)["_inst"], int.from_bytes(os.urandom(16)))
+
+
 if environment:
-    prepare(random)
+    prepare_loaded_modules()
     refuse_what_is_ignored()
     logging.root.addHandler(Log())
     logging.root.setLevel(logging.INFO)

@@ -82,6 +82,7 @@ class Plugin:
 
     @refusing(Refused)
     def init(self):
+        host.reseed()
         self.state = self.made(self.cls)
         self.begin_collecting()
 
@@ -119,6 +120,7 @@ class Plugin:
 
     @refusing(Refused, ValueError)
     def restore(self, source):
+        host.reseed()
         try:
             self.state = self.made(lambda: self.cls.restore(BufferedReader(Source(source), PIECE)))
         except StateError as wrong:
