@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -313,11 +314,28 @@ fn change(change: impl FnOnce(&mut ContextsFile) -> Result<(), Failure>) -> Resu
         "cannot find a home directory for the contexts file: set {FILE_VARIABLE} to a file path"
     );
     let file = file().ok_or_else(|| Failure::usage(none))?;
+    // Some file systems have no locks. If the directory is not writable, the write below reports that.
+    let _lock = lock(&file).ok();
     let mut saved = ContextsFile::load(&file)?;
     change(&mut saved)?;
     let text = toml::to_string(&saved).map_err(|e| Failure::other(e.to_string()))?;
     let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
     write(&file, &text).map_err(failed)
+}
+
+/// Keeps concurrent commands from overwriting each other's changes. The lock needs its own file, because each change
+/// replaces the contexts file.
+fn lock(file: &Path) -> io::Result<fs::File> {
+    if let Some(folder) = file.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    let lock = fs::File::options()
+        .append(true)
+        .create(true)
+        .mode(PRIVATE_FILE)
+        .open(file.with_added_extension("lock"))?;
+    lock.lock()?;
+    Ok(lock)
 }
 
 impl ContextsFile {

@@ -73,3 +73,14 @@ fn concurrent_changes_of_a_setting_are_all_kept() {
     }
     assert_eq!(shown.replace_after_seconds, Some(3600));
 }
+
+#[test]
+fn concurrently_added_contexts_are_all_kept() {
+    let cluster = Cluster::start(1);
+    let count = || json(&cluster, "context list").as_array().unwrap().len();
+    let before = count();
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let prefix = format!("context add --endpoint {}", cluster.http(1));
+    assert_eq!(together(&cluster, &prefix, &names), [0; 8]);
+    assert_eq!(count(), before + names.len());
+}
