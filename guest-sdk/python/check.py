@@ -6,11 +6,13 @@ that cannot come from those differences. With `SUSPECTED`, the build prints the 
 """
 
 import ast
+import inspect
 import os
 import re
 import sys
 import traceback
 from contextlib import redirect_stderr, redirect_stdout
+from enum import Enum
 from glob import glob
 from importlib import import_module
 from io import StringIO
@@ -18,6 +20,7 @@ from pathlib import Path
 
 FOUND = 3
 SUSPECTED = 4
+WARNINGS = 5
 # The Python version of plugins, and syntax that older versions reject: type parameters, nested f-strings, `except A,
 # B`.
 PLUGINS = 3, 14
@@ -99,6 +102,32 @@ def imported_files() -> set[str]:
     return {path for module in [*sys.modules.values()] if (path := getattr(module, "__file__", None))}
 
 
+def is_numbered_by_position(cls: type[Enum]) -> bool:
+    values = [member.value for member in cls]
+    if not values or any(type(value) is not int for value in values):
+        return False
+    try:
+        return "auto()" in inspect.getsource(cls)
+    except (OSError, TypeError):
+        # An enum such as `Enum("Status", "OPEN PAID")` has no class statement.
+        return values == [*range(1, len(values) + 1)]
+
+
+def warn_about_enums() -> int:
+    """A saved state or timer holds only the numbers of members, so an upgrade cannot tell that they have moved."""
+    # Older copies of the SDK have no catalog.
+    catalog = getattr(sys.modules.get("coracle.catalog"), "catalog", None)
+    classes = {getattr(form, "cls", None) for form in getattr(catalog, "forms", {}).values()}
+    enums = [cls for cls in classes if isinstance(cls, type) and issubclass(cls, Enum)]
+    names = sorted(cls.__name__ for cls in enums if is_numbered_by_position(cls))
+    for name in names:
+        sys.stderr.write(
+            f"warning: the enum {name} is numbered by position, so inserting, removing or moving a member changes the "
+            "meaning of saved values: write out the numbers that the deployed plugin uses\n"
+        )
+    return WARNINGS if names else 0
+
+
 def check() -> int:
     """Prints the machine's error, if there is one, and returns the exit code."""
     preloaded = imported_files()
@@ -120,7 +149,7 @@ def check() -> int:
         else:
             return 0
         return FOUND if is_certain(error, imported) else SUSPECTED
-    return 0
+    return warn_about_enums()
 
 
 if __name__ == "__main__":

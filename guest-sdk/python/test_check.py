@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 SDK = Path(__file__).resolve().parent
-REFUSED, WARNED = 3, 4
+REFUSED, WARNED, LOADED_WITH_WARNINGS = 3, 4, 5
 TYPE_CHECKING = "from typing import TYPE_CHECKING\nif TYPE_CHECKING:\n"
 MACHINE = """
 from coracle import command, machine
@@ -30,7 +30,7 @@ class Check(unittest.TestCase):
             ran = subprocess.run(
                 [sys.executable, "-BP", SDK / "check.py", SDK], cwd=folder, capture_output=True, text=True, check=False
             )
-        self.assertIn(ran.returncode, (REFUSED, WARNED) if ran.stderr else (0,), ran.stderr)
+        self.assertIn(ran.returncode, (REFUSED, WARNED, LOADED_WITH_WARNINGS) if ran.stderr else (0,), ran.stderr)
         self.assertEqual(ran.stdout, "")
         return ran
 
@@ -50,6 +50,16 @@ class Check(unittest.TestCase):
         ]:
             with self.subTest(told):
                 self.assertIn(told, self.check(source))
+
+    def test_an_enum_that_is_numbered_by_position_gets_a_warning(self):
+        for declaration, code in [
+            ("class Status(Enum):\n    OPEN = auto()", LOADED_WITH_WARNINGS),
+            ("Status = Enum('Status', 'OPEN')", LOADED_WITH_WARNINGS),
+            ("class Status(Enum):\n    OPEN = 1", 0),
+            ("class Status(StrEnum):\n    OPEN = auto()", 0),
+        ]:
+            source = f"from enum import *\n{declaration}" + MACHINE.replace("int = 0", "list[Status] = []")
+            self.assertEqual(self.run_check(source).returncode, code, declaration)
 
     def test_what_may_work_in_a_plugin_passes(self):
         for source in [

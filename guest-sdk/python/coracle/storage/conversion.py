@@ -47,6 +47,8 @@ def answer_request(tables: dict[str, Rows], request: bytes, run: Callable[[Conve
     name = table.decode(errors="replace")
     if name not in tables:
         raise Refused(f"this plugin does not declare the table {name}")
+    if reason := tables[name].renumbered:
+        raise Refused(reason)
     shape, drops_unknown = tables[name].shape, bool(flags & DROP_UNKNOWN_FIELDS)
     parts = run(lambda: convert(shape, key, value, version, drops_unknown))
     return b"".join([NUMBER.pack(len(part)) + part for part in (key, *parts)])

@@ -3,6 +3,7 @@
 import json
 import sys
 from collections.abc import Sequence
+from enum import Flag
 from importlib import import_module
 from zlib import adler32, crc32
 
@@ -16,7 +17,7 @@ from ..schema import MAX_BYTES, PARTS, Json, Types
 from ..sequences import Items, Row, Sets
 from ..times import TIMES
 from ..unions import Union
-from .row_types import OPAQUE, RowTypes, essence, type_of
+from .row_types import MEMBERS, OPAQUE, RowTypes, essence, type_of
 from .shapes import Shape
 
 SDK = "python"
@@ -39,11 +40,32 @@ def described(machine: type, shape: Shape, parts: int) -> Json:
         "key": shape.words,
         "version": shape.version,
         "migrates": shape.migrate is not None,
-        "type": row_type | Fingerprint(machine).annotations(shape, row_type),
+        "type": row_type | Fingerprint(machine).annotations(shape, row_type) | enum_members(machine, shape, parts),
         "indexes": [
             {"name": each.name, "unique": each.is_unique, "encoding": each.encoding} for each in shape.indexes.values()
         ],
     }
+
+
+def enum_members(machine: type, shape: Shape, limit: int = PARTS[0]) -> Json:
+    """Returns the annotation from which a later build can tell that an enum was renumbered."""
+    found: Json = {}
+    for part, root in ("key", shape.key_form), ("row", shape.form):
+        reached = Fingerprint(machine)
+        reached.of(root)
+        members = {
+            (f"{form.name}.{name}", member._value_)
+            for form in reached.numbers
+            if isinstance(form, Member) and not form.by_name
+            for name, member in form.cls.__members__.items()
+            # An alias such as `DEFAULT` may move. The catalog does not preserve integers beyond 64 bits.
+            if name == member._name_ and type(member._value_) is int and member._value_.bit_length() < 64
+            # A combination of flags, such as `ALL`, may grow.
+            if not isinstance(member, Flag) or member._value_.bit_count() == 1
+        }
+        for name, number in sorted(members)[:limit]:
+            found.setdefault(part, {}).setdefault(name, []).append(number)
+    return {MEMBERS: found} if found else {}
 
 
 def zones_version() -> str | None:

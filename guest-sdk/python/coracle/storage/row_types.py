@@ -8,6 +8,8 @@ from ..schema import Json, Types
 OPTIONAL = "x-optional"
 # Marks a value whose reader can change without any change to its type.
 OPAQUE = "x-opaque"
+# The numbers of the enum members in a table's keys and rows.
+MEMBERS = "x-members"
 
 
 class RowTypes(Types):
@@ -41,3 +43,18 @@ def essence(kind: Json) -> Json:
     if kind.get("type") == "string" and "format" in kind:
         json["format"] = kind["format"]
     return json
+
+
+def renumbering(old: Json, new: Json) -> str | None:
+    """Describes an enum member whose number differs between two layouts, unless a migration can convert it."""
+    remedies = {"key": "give the members their former numbers"}
+    if old["version"] == new["version"]:
+        remedies["row"] = f"{remedies['key']}, or raise the table's `version`, and convert them in its `migrate`"
+    for part, remedy in remedies.items():
+        before, after = (layout.get("type", {}).get(MEMBERS, {}).get(part, {}) for layout in (old, new))
+        for name in sorted(before.keys() & after.keys()):
+            # Enums of two modules can share a name, and either layout may have only one of them.
+            lost, gained = set(before[name]) - set(after[name]), set(after[name]) - set(before[name])
+            if lost and gained:
+                return f"{name} is stored as {min(lost)} in a {part}, but is now {min(gained)}: {remedy}"
+    return None

@@ -10,6 +10,7 @@ from . import keys, values
 from .held import Held, Watch
 from .indexes import Index, Indexed
 from .query_rows import QueryRows
+from .row_types import renumbering
 from .shapes import Shape, Unreadable
 from .store import FIRST_PAGE, MAX_VALUE_BYTES, NUMBER, Span, scanned
 from .transaction import Transaction
@@ -24,6 +25,8 @@ class Rows:
         # The layout that this build writes, and the author's version for each layout in the catalog.
         self.layout = 0
         self.versions: dict[int, int] = {}
+        # The reason to refuse a conversion, if an enum was renumbered.
+        self.renumbered: str | None = None
         self.unbuilt: dict[Index, UnbuiltIndex] = {}
         self.for_queries = QueryRows(self)
         # The loaded rows by key. None marks a deleted row, which the page of a running scan may still contain.
@@ -37,6 +40,8 @@ class Rows:
     def use_catalog(self, record: Json) -> None:
         self.layout = record["current"]
         self.versions = {int(number): layout["version"] for number, layout in record["layouts"].items()}
+        current = record["layouts"][str(self.layout)]
+        self.renumbered = next(filter(None, (renumbering(old, current) for old in record["layouts"].values())), None)
         filling = {name for name, entry in record.get("indexes", {}).items() if entry.get("state") == "filling"}
         indexes = self.shape.indexes.values()
         self.unbuilt = {index: UnbuiltIndex(self, index) for index in indexes if index.name in filling}

@@ -7,8 +7,9 @@ from ..plugin import Refused
 from ..schema import Json
 from ..storage.conversion import convert
 from ..storage.database import CATALOG, Database, refuse
+from ..storage.declaration import enum_members
 from ..storage.keys import decode
-from ..storage.row_types import type_of
+from ..storage.row_types import renumbering, type_of
 from ..storage.rows import Rows
 from ..storage.shapes import Shape
 from ..storage.store import MAX_VALUE_BYTES, Span, scanned
@@ -59,9 +60,13 @@ def plan(rows: Rows, old: Json, used: list[str]) -> Json:
     shape, layouts = rows.shape, old.get("layouts", {})
     check(shape, old, used)
     layout = layout_of(shape)
+    # The layouts of a harness have no annotations, so the members of enums are recorded separately.
+    enums = {"version": shape.version, "type": enum_members(shape.owner, shape)}
+    if used and (reason := renumbering(old.get("enums", enums), enums)):
+        refuse(shape.name, reason)
     unused = max(map(int, layouts), default=0) + 1
     current = next((int(number) for number in layouts if layouts[number] == layout), unused)
-    return {"key": shape.words, "current": current, "layouts": layouts | {str(current): layout}}
+    return {"key": shape.words, "current": current, "layouts": layouts | {str(current): layout}, "enums": enums}
 
 
 def convert_table(database: Database, rows: Rows, target: MemoryStore) -> None:

@@ -26,6 +26,8 @@ const FOUND: i32 = 3;
 /// The exit code of `CHECK` for an error that may occur only with the system's Python. The plugin embeds its own
 /// interpreter, whose version may differ, so the build continues.
 const SUSPECTED: i32 = 4;
+/// The exit code of `CHECK` if the machine loads, but has warnings.
+const WARNINGS: i32 = 5;
 
 /// The project files and toolchain for Python.
 pub(crate) const PYTHON: Language = Language {
@@ -195,6 +197,11 @@ fn check(folder: &Path) -> Result<(), BuildError> {
                  The build continues, because the plugin's Python 3.14 may accept this code.",
                 String::from_utf8_lossy(&ran.stderr)
             );
+            Ok(())
+        }
+        Ok(ran) if ran.status.code() == Some(WARNINGS) => {
+            // A closed stderr must not fail the build.
+            let _ = std::io::stderr().write_all(&ran.stderr);
             Ok(())
         }
         Ok(_) | Err(_) => Ok(()),
