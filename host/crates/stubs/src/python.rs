@@ -23,6 +23,10 @@ const BUILTINS: [&str; 8] = [
 /// Makes the following fields keyword-only for type checkers, while existing positional calls keep working.
 const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclasses.KW_ONLY\n";
 
+/// An `InitVar` is not a field, so it affects neither equality nor `asdict`.
+const OMITTED: &str =
+    "    _omitted: _dataclasses.InitVar[Any] = _dataclasses.field(default=None, kw_only=True)\n";
+
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
 /// Returns the name of the call option that gives way if a parameter has the same name. The parameter keeps its name,
@@ -33,6 +37,32 @@ fn renamable_option(method: &Method) -> &'static str {
     } else {
         "idempotency_key"
     }
+}
+
+/// Whether `None` could mean either null or an omitted field.
+fn is_optional_and_nullable(field: &Field) -> bool {
+    field.optional && field.shape.allows_null()
+}
+
+/// Returns the decorator of a record that has such fields, and the argument with which its reader reports absent ones.
+fn omission_tracking(record: &Record, names: &[String]) -> Option<(String, String)> {
+    let fields = record.fields.iter().zip(names);
+    let fields = Vec::from_iter(fields.filter(|(field, _)| is_optional_and_nullable(field)));
+    let [nullable, untyped] = [false, true].map(|is_untyped| {
+        let selected = fields
+            .iter()
+            .filter(|(field, _)| (field.shape == Shape::Any) == is_untyped);
+        joined(selected.map(|(_, name)| quoted(name)), ", ")
+    });
+    let keys = fields
+        .iter()
+        .map(|(field, name)| format!("{}: {}", quoted(&field.name), quoted(name)));
+    (!fields.is_empty()).then(|| {
+        (
+            format!("@_tracks_omitted([{nullable}], [{untyped}])\n"),
+            format!("_omitted=_absent(data, {{{}}})", joined(keys, ", ")),
+        )
+    })
 }
 
 struct Writer<'a> {
@@ -116,6 +146,10 @@ pub(crate) fn write(model: &Model) -> String {
         .any(|record| record.first_moved.is_some())
     {
         parts.push(include_str!("python/order.txt").to_owned());
+    }
+    let mut fields = model.records.iter().flat_map(|record| &record.fields);
+    if fields.any(is_optional_and_nullable) {
+        parts.push(include_str!("python/nulls.txt").to_owned());
     }
     parts.extend(writer.enums());
     let records = model.records.iter().zip(&writer.records);
@@ -274,7 +308,10 @@ impl Writer<'_> {
             (true, false) => (" | None = None", format!("_given({owner}{name})")),
             // An explicit null may differ from the parameter's default, so `None` cannot mean "omitted".
             (true, true) if owner.is_empty() => (" | EllipsisType = ...", name.to_owned()),
-            (true, true) => (" = None", format!("_given({owner}{name})")),
+            (true, true) => (
+                " = None",
+                format!("_unless_omitted(self, {})", quoted(name)),
+            ),
         };
         (
             format!("{name}: {annotation}{rest}"),
@@ -305,12 +342,19 @@ impl Writer<'_> {
                 false => format!("{name}={value}"),
             });
         }
-        let decorator = match record.first_moved {
+        let mut decorator = match record.first_moved {
             Some(at) => format!("@_warn_if_positional({at})\n"),
             None => String::new(),
         };
+        let mut base = "";
+        if let Some((tracker, absent)) = omission_tracking(record, &names) {
+            decorator += &tracker;
+            base = "(_Tracked)";
+            fields += OMITTED;
+            read.push(absent);
+        }
         format!(
-            "{decorator}@dataclass(frozen=True)\nclass {class}:\n{fields}\n    \
+            "{decorator}@dataclass(frozen=True)\nclass {class}{base}:\n{fields}\n    \
              @staticmethod\n    def _read(data: Any) -> {class}:\n        return {class}({})\n\n    \
              def _json(self) -> Any:\n        return _json({{{}}})\n",
             read.join(", "),

@@ -29,7 +29,7 @@ fn python_has_dataclasses_and_two_classes() {
             "class Shop:",
             "class AsyncShop:",
             r#"= "acme/shop")"#,
-            "class Line:\n    count: builtins.int\n",
+            "class Line(_Tracked):\n    count: builtins.int\n",
             "def order(self, lines: builtins.list[Line], *, seconds: builtins.float | None = None, ",
             "def watch_(self, wait_2: builtins.str, wait_: builtins.str, class_: builtins.str, type: ",
             r#"{"wait": wait_2, "wait_": wait_, "class": class_, "#,

@@ -1,0 +1,47 @@
+"""A generated Python record distinguishes null from an omitted field, which gets the machine's default."""
+
+import json
+import pickle
+import subprocess
+import sys
+from dataclasses import asdict, replace
+from importlib import import_module
+
+import pytest
+from generated_clients import MODES, ROOT, environment, generate
+
+FIELDS = {"name": {"type": "string"}, "remind-in": {"anyOf": [{"type": "integer"}, {"type": "null"}]}, "tag": {}}
+
+
+@pytest.fixture(params=MODES)
+def patient(request, tmp_path, monkeypatch):
+    record = {"type": "object", "title": "Patient", "properties": FIELDS}
+    method = {"name": "save", "kind": "command", "params": [{"name": "patient", "type": record}]}
+    (tmp_path / "schema.json").write_text(json.dumps({"methods": [method]}))
+    monkeypatch.syspath_prepend(ROOT / "clients/python")
+    monkeypatch.syspath_prepend(tmp_path)
+    generate(tmp_path, "clinic", "python", "clinic.py", "--schema", "schema.json", *MODES[request.param])
+    yield import_module("clinic").Patient
+    del sys.modules["clinic"]
+
+
+def test_none_is_sent_only_if_it_is_given_for_a_nullable_field(patient):
+    assert patient()._json() == patient(name=None, tag=None)._json() == {}
+    assert patient(remind_in=None)._json() == patient(None, None)._json() == {"remind-in": None}
+    assert replace(patient(), name="ann")._json() == {"name": "ann"}
+    assert replace(replace(patient(), remind_in=2), remind_in=None)._json() == {"remind-in": None}
+
+
+def test_a_received_record_is_sent_back_unchanged(patient):
+    for data in {}, {"remind-in": None}, {"remind-in": 2, "tag": None}:
+        received = pickle.loads(pickle.dumps(patient._read(data)))
+        assert replace(received, name="ann")._json() == data | {"name": "ann"}
+
+
+def test_the_record_keeps_its_fields_and_types(patient, tmp_path):
+    assert patient() == patient(remind_in=None)
+    assert vars(patient()) == asdict(patient())
+    assert tuple(asdict(patient())) == patient.__match_args__ == ("name", "remind_in", "tag")
+    (tmp_path / "use.py").write_text("import clinic, dataclasses\ndataclasses.replace(clinic.Patient(), name='ann')")
+    command = ["mypy", "--strict", "--follow-imports=silent", "--cache-dir=../mypy", "use.py", "clinic.py"]
+    subprocess.run(command, cwd=tmp_path, env=environment(tmp_path), check=True)
