@@ -357,6 +357,13 @@ impl DirectoryState {
         self.links.incoming(receiver)
     }
 
+    /// Whether a link to `receiver` currently has this generation.
+    pub fn has_incoming_generation(&self, receiver: GroupId, generation: u64) -> bool {
+        self.links_to(receiver)
+            .filter_map(|(sender, link)| self.link(sender, link))
+            .any(|link| link.route.generation == generation)
+    }
+
     /// Whether a group is either end of a link.
     pub fn is_linked(&self, group: GroupId) -> bool {
         self.links.ends(group).is_some()

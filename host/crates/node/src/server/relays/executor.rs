@@ -248,6 +248,18 @@ impl RelayExecutor {
         deadline: Instant,
     ) -> Result<LinkResponse, Failure> {
         self.check_running(group)?;
+        // A restore renews its links' generations. An `Accept` from before the restore would make the restored receiver
+        // forget outcomes that the restored sender still needs.
+        if let LinkRequest::Accept(accept) = &parcel {
+            Box::pin(self.router.catch_up(deadline)).await?;
+            if !self
+                .cluster
+                .directory()
+                .has_incoming_generation(group, accept.generation)
+            {
+                return Err(route_changed());
+            }
+        }
         let permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
             // Truncating is safe, because the outbox relay resends unanswered messages.
             let max_commands = self.batch_limit(group);
