@@ -72,7 +72,14 @@ impl Bank {
             (Kind::Gated, _) => ("get gate".into(), "get gate".into()),
             (Kind::Refused, _) => ("refuse".into(), "note".into()),
             (Kind::Trapped, _) => ("trap".into(), "note".into()),
-            (Kind::Relayed, Some(to)) => (self.command(to, Kind::Plain), "note".into()),
+            (Kind::Relayed, Some(to)) => {
+                // A full queue in the ring refuses the incoming message, whereas a webhook's queue makes it wait.
+                let hook = LINKS
+                    .iter()
+                    .position(|link| link.from == to && link.to.is_none());
+                let onward = hook.filter(|_| amount.is_multiple_of(2)).unwrap_or(to);
+                (self.command(onward, Kind::Plain), "note".into())
+            }
             (Kind::Followed, _) => ("note".into(), self.command(link, Kind::Plain)),
             _ => ("note".into(), "note".into()),
         };

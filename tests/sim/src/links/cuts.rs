@@ -31,6 +31,8 @@ pub(super) struct Restores {
     undecided: Option<(OperationId, [Book; FSMS])>,
     /// Which fsms have yet to install the state of a restore that is decided.
     pub(super) is_uncommitted: [bool; FSMS],
+    /// Whether any restore of this run was committed.
+    pub(super) has_committed: bool,
 }
 
 impl World {
@@ -148,6 +150,7 @@ impl World {
             .retain(|amount| books.iter().any(|book| book.sent.contains_key(&amount)));
         self.bank.books = books;
         self.restores.is_uncommitted = [true; FSMS];
+        self.restores.has_committed = true;
         self.count("cuts restored");
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coracle_contract::{Digest, MachineSpec};
 use coracle_doubles::kv::DEAF_PLUGIN;
 use coracle_driver::events::Start;
-use coracle_driver::links::{LinkView, OutboxRelay};
+use coracle_driver::links::{LinkView, MESSAGE_OVERHEAD, OutboxRelay};
 use coracle_driver::payload::{Body, encode_commands, encode_host};
 use coracle_driver::task::{Answer, Command, Outcome, Task, WaiterId};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, Term};
@@ -133,10 +133,24 @@ fn check_queues(entry: &Proposed, before: &LinkView, after: &LinkView) -> Check 
         // Answers may fill a queue to twice its size.
         _ => 2,
     };
+    let has_priority =
+        matches!(entry, Proposed::Host(Body::Commands(batch), _) if batch.has_priority());
     for (link, queue) in after.links.all_outgoing() {
         let had = before.links.outgoing(link);
         let (bytes, size) = (queue.bytes(), queue.queue_bytes);
-        if had.is_some_and(|previous| previous.sent < queue.sent) && bytes > times * size {
+        // A delivery with priority may exceed the size by its last call, which sends one message.
+        let last = queue
+            .messages(0)
+            .last()
+            .filter(|_| has_priority && queue.policy.defers_incoming);
+        let excess = last.map_or(0, |(_, message)| {
+            let callback = message
+                .callback
+                .as_ref()
+                .map_or(0, |callback| callback.command.len());
+            MESSAGE_OVERHEAD + (message.command.len() + callback) as u64
+        });
+        if had.is_some_and(|previous| previous.sent < queue.sent) && bytes > times * size + excess {
             let detail = format!("{link} has {bytes} bytes, and the size {size}");
             return violated("queues are bounded", detail);
         }

@@ -193,6 +193,19 @@ impl World {
     pub(super) fn hold(&mut self, fsm: usize) -> Check {
         self.operator.held.insert(fsm);
         self.count("links held");
+        self.commit_proposed(fsm)?;
+        // A link that is held before its first handshake has no receiving end to compare with, so it must be forced.
+        let view = self.fsms[fsm].view();
+        for (at, link) in LINKS
+            .iter()
+            .enumerate()
+            .filter(|(_, link)| link.from == fsm)
+        {
+            let state = view.links.outgoing(link.name).map(|queue| queue.state);
+            if state == Some(LinkState::Opening { is_forced: true }) {
+                self.bank.forced.insert(at);
+            }
+        }
         self.commit_host(fsm, Body::Link(LinkEntry::HoldAll))
     }
 

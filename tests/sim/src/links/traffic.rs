@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use coracle_driver::links::{Action, Attempt, LinkResponse};
+use coracle_driver::links::{Action, Attempt, LinkRequest, LinkResponse};
 use coracle_driver::payload::Body;
-use coracle_driver::task::Answer;
+use coracle_driver::task::{Answer, NotApplied};
 use coracle_proto::{Instant, Term};
 
 use super::fsm::{Proposed, fsm_of};
@@ -142,11 +142,30 @@ impl World {
                 proposed.push(Proposed::Host(Body::Link(entry.clone()), Some(origin)));
             }
             Action::Propose { .. } => self.traffic.reply(origin, None),
+            // A node refuses every outdated `Accept`. Until a restore, the receiver's own checks must be sufficient.
+            Action::Deliver {
+                to,
+                parcel: LinkRequest::Accept(accept),
+                ..
+            } if self.restores.has_committed
+                && !self
+                    .operator
+                    .directory
+                    .has_incoming_generation(*to, accept.generation) =>
+            {
+                self.count("outdated accepts refused");
+                self.traffic.reply(origin, None);
+            }
             Action::Deliver { to, parcel, .. } => {
                 let body = parcel
                     .clone()
                     .into_body()
                     .expect("invariant: a courier's parcels are sound");
+                // Nodes learn of the feature `corrections` at different times, so a log can mix both kinds of delivery.
+                let body = match origin.node {
+                    0 => body.with_priority(),
+                    _ => body,
+                };
                 let receiver = &mut self.fsms[fsm_of(*to)];
                 receiver.proposed.push(Proposed::Host(body, Some(origin)));
             }
@@ -169,6 +188,9 @@ impl World {
         ) {
             // A node answers only for what it has applied.
             self.apply(fsm, node)?;
+        }
+        if let Flight::Answered(Some(Answer::NotApplied(NotApplied::OutOfOrder))) = &heard {
+            self.count("incoming messages deferred");
         }
         let courier = self.fsms[fsm].nodes[node].courier.as_mut();
         let Some((_, courier)) = courier.filter(|relay| relay.0 == term) else {

@@ -106,7 +106,8 @@ fn a_bank_over_links_keeps_every_invariant() {
     let run = |seed| {
         links::run(seed, false).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     };
-    let seeds = LINKS_FROM..LINKS_FROM + WITH_LINKS;
+    // In the additional seed, an `Accept` from before a restore reaches the restored receiver.
+    let seeds = (LINKS_FROM..LINKS_FROM + WITH_LINKS).chain([LINKS_FROM + 406]);
     let seen = BTreeSet::from_iter(seeds.flat_map(|seed| run(seed).counts.into_keys()));
     for what in [
         "actions late or doubled",
@@ -115,6 +116,7 @@ fn a_bank_over_links_keeps_every_invariant() {
         "answers refused",
         "answers unknown",
         "cuts restored",
+        "incoming messages deferred",
         "linked fsms asleep",
         "linked fsms upgraded",
         "linked replicas restarted",
@@ -122,6 +124,7 @@ fn a_bank_over_links_keeps_every_invariant() {
         "links refused by a lock",
         "links removed",
         "operations refused",
+        "outdated accepts refused",
         "queues full",
         "replies lost",
         "requests to hooks",
