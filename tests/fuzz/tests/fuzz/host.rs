@@ -377,6 +377,7 @@ fn words() {
         "leader",
         "witness",
         "deploy",
+        "none",
         "0707070707070707070707070707070707070707070707070707070707070707",
         "1h30m",
         "250ms",
@@ -398,6 +399,7 @@ fn words() {
         one_word_each::<Role>(&text);
         one_word_each::<coracle_client::AccessRole>(&text);
         one_word_each::<DigestHex>(&text);
+        one_word_each::<coracle_client::Expected>(&text);
         if check_fsm_name(&text).is_ok() {
             assert!(text.len() <= 63 && text.is_ascii(), "{text:?}");
         }
