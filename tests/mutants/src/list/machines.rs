@@ -72,7 +72,7 @@ macro_rules! mutants_with_machines {
         TimerEarly "timer-early"
             "A timer comes with another that is due a little sooner."
             "host/crates/driver/src/fsm/timers.rs":
-                "place.ready <= time" => "place.ready <= time + 50_000_000"
+                "place.ready <= time);" => "place.ready <= time + 50_000_000);"
         TimerComesAgain "timer-comes-again"
             "A timer stays after it has fired."
             "host/crates/driver/src/fsm/host_state.rs":
