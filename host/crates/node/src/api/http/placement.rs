@@ -39,7 +39,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Replaces the cluster's rule for replica counts.",
         )
         .headers(&[header::EXPECTED])
-.json_body::<SetPlacement>()
+        .json_body::<SetPlacement>()
         .json_response::<ClusterPlacement>(),
         put(
             CLUSTER_ADMIN,
@@ -49,7 +49,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Replaces a tenant's rule for replica counts.",
         )
         .headers(&[header::EXPECTED])
-.json_body::<SetPlacement>()
+        .json_body::<SetPlacement>()
         .json_response::<ClusterPlacement>(),
         get(
             READ,
