@@ -4,7 +4,7 @@ import json
 import pickle
 import subprocess
 import sys
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from importlib import import_module
 
 import pytest
@@ -25,9 +25,9 @@ def patient(request, tmp_path, monkeypatch):
     del sys.modules["clinic"]
 
 
-def test_none_is_sent_only_if_it_is_given_for_a_nullable_field(patient):
+def test_none_selects_the_default_unless_it_replaces_a_value(patient):
     assert patient()._json() == patient(name=None, tag=None)._json() == {}
-    assert patient(remind_in=None)._json() == patient(None, None)._json() == {"remind-in": None}
+    assert patient(remind_in=None)._json() == patient(None, None)._json() == {}
     assert replace(patient(), name="ann")._json() == {"name": "ann"}
     assert replace(replace(patient(), remind_in=2), remind_in=None)._json() == {"remind-in": None}
 
@@ -36,6 +36,20 @@ def test_a_received_record_is_sent_back_unchanged(patient):
     for data in {}, {"remind-in": None}, {"remind-in": 2, "tag": None}:
         received = pickle.loads(pickle.dumps(patient._read(data)))
         assert replace(received, name="ann")._json() == data | {"name": "ann"}
+
+
+def test_subclasses_keep_their_constructors(patient):
+    @dataclass(frozen=True)
+    class Validated(patient):
+        def __post_init__(self):
+            assert self.name
+
+    class Custom(patient):
+        def __init__(self, name, remind_in=None, tag=None):
+            super().__init__(name, remind_in, tag)
+
+    for cls in Validated, Custom:
+        assert replace(cls("ann"), name="bo")._json() == {"name": "bo"}
 
 
 def test_the_record_keeps_its_fields_and_types(patient, tmp_path):

@@ -23,10 +23,6 @@ const BUILTINS: [&str; 8] = [
 /// Makes the following fields keyword-only for type checkers, while existing positional calls keep working.
 const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclasses.KW_ONLY\n";
 
-/// An `InitVar` is not a field, so it affects neither equality nor `asdict`.
-const OMITTED: &str =
-    "    _omitted: _dataclasses.InitVar[Any] = _dataclasses.field(default=None, kw_only=True)\n";
-
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
 /// Returns the name of the call option that gives way if a parameter has the same name. The parameter keeps its name,
@@ -44,25 +40,14 @@ fn is_optional_and_nullable(field: &Field) -> bool {
     field.optional && field.shape.allows_null()
 }
 
-/// Returns the decorator of a record that has such fields, and the argument with which its reader reports absent ones.
-fn omission_tracking(record: &Record, names: &[String]) -> Option<(String, String)> {
+/// Returns a dictionary literal that maps the JSON names of such fields to their attributes, if the record has any.
+fn nullable_fields(record: &Record, names: &[String]) -> Option<String> {
     let fields = record.fields.iter().zip(names);
-    let fields = Vec::from_iter(fields.filter(|(field, _)| is_optional_and_nullable(field)));
-    let [nullable, untyped] = [false, true].map(|is_untyped| {
-        let selected = fields
-            .iter()
-            .filter(|(field, _)| (field.shape == Shape::Any) == is_untyped);
-        joined(selected.map(|(_, name)| quoted(name)), ", ")
-    });
-    let keys = fields
-        .iter()
+    let entries = fields
+        .filter(|(field, _)| is_optional_and_nullable(field))
         .map(|(field, name)| format!("{}: {}", quoted(&field.name), quoted(name)));
-    (!fields.is_empty()).then(|| {
-        (
-            format!("@_tracks_omitted([{nullable}], [{untyped}])\n"),
-            format!("_omitted=_absent(data, {{{}}})", joined(keys, ", ")),
-        )
-    })
+    let entries = joined(entries, ", ");
+    (!entries.is_empty()).then(|| format!("{{{entries}}}"))
 }
 
 struct Writer<'a> {
@@ -347,17 +332,16 @@ impl Writer<'_> {
             None => String::new(),
         };
         let mut base = "";
-        if let Some((tracker, absent)) = omission_tracking(record, &names) {
-            decorator += &tracker;
+        let mut read = format!("{class}({})", read.join(", "));
+        if let Some(nullable) = nullable_fields(record, &names) {
+            decorator += "@_tracks_omitted\n";
             base = "(_Tracked)";
-            fields += OMITTED;
-            read.push(absent);
+            read = format!("_received({read}, data, {nullable})");
         }
         format!(
             "{decorator}@dataclass(frozen=True)\nclass {class}{base}:\n{fields}\n    \
-             @staticmethod\n    def _read(data: Any) -> {class}:\n        return {class}({})\n\n    \
+             @staticmethod\n    def _read(data: Any) -> {class}:\n        return {read}\n\n    \
              def _json(self) -> Any:\n        return _json({{{}}})\n",
-            read.join(", "),
             sent.join(", "),
         )
     }
