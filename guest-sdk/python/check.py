@@ -114,7 +114,7 @@ def is_numbered_by_position(cls: type[Enum]) -> bool:
 
 
 def warn_about_enums() -> int:
-    """A saved state or timer holds only the numbers of members, so an upgrade cannot tell that they have moved."""
+    """An upgrade cannot detect moved members in a custom snapshot, or in data that an SDK before 0.4.0 has saved."""
     # Older copies of the SDK have no catalog.
     catalog = getattr(sys.modules.get("coracle.catalog"), "catalog", None)
     classes = {getattr(form, "cls", None) for form in getattr(catalog, "forms", {}).values()}

@@ -2,7 +2,7 @@
 
 import json
 from enum import Enum, Flag, IntEnum
-from typing import Any
+from typing import Any, Literal
 
 from coracle import Refused, host
 from coracle.definition import definitions
@@ -33,6 +33,11 @@ class Renumbering(PluginTest):
         row = record(("counts", dict[before, int]))
         old = put(Harness(build(row)), {7: row({before.DONE: 1})})
         self.assertRaisesRegex(Refused, "Status.BOOKED", upgraded, old, build(record(("counts", dict[after, int]))))
+
+    def test_members_in_a_literal_are_protected(self) -> None:
+        before, after = status(BEFORE), status("DONE BOOKED")
+        old = put(Harness(build(Literal[before.BOOKED, before.DONE])), {7: before.DONE})
+        self.assertRaisesRegex(Refused, "Status.BOOKED", upgraded, old, build(Literal[after.BOOKED, after.DONE]))
 
     def test_appending_renaming_and_migrating_are_allowed(self) -> None:
         for new, name in [

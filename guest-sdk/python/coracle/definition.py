@@ -8,6 +8,7 @@ from contextlib import suppress
 from copy import deepcopy
 from dataclasses import MISSING, Field, dataclass, field, fields
 from functools import cache, partial
+from io import BufferedReader, BytesIO
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -18,7 +19,7 @@ from typing import (
     overload,
 )
 
-from . import functions, host, layouts, library, names
+from . import enums, functions, host, layouts, library, names
 from .base import Form
 from .catalog import catalog
 from .dispatch import Dispatcher
@@ -27,8 +28,8 @@ from .forms import restore, snapshot
 from .migration import OwnRestore
 from .plugin import Plugin
 from .records import Nominal
-from .signatures import Methods, has_methods, members_of
-from .state import dump
+from .signatures import QUERY, Methods, has_methods, members_of
+from .state import dump, unlimited
 from .table_fields import Declaration
 
 if TYPE_CHECKING:
@@ -128,7 +129,7 @@ class Definition:
         elif migrate:
             self.flaws.append(Fault(cls, "", "the class defines `restore`, so `migrate` would never be called"))
         else:
-            self.cls.restore = staticmethod(partial(own_restore, self.cls.restore))
+            self.cls.restore = staticmethod(partial(own_restore, self.cls, self.cls.restore))
 
     def set_tables_apart(self, cls: Any) -> None:
         """Excludes tables from the dataclass fields, so that snapshots omit them."""
@@ -210,7 +211,22 @@ class Definition:
         self.survey()
         if self.is_automatic:
             faults += self.unsavable(getattr(state, "fields", {}), faults)
+        if not faults:
+            self.record_enums()
         return faults
+
+    def record_enums(self) -> None:
+        """Includes method parameters, because pending timers, callbacks and messages also outlive a build."""
+        if self.cls.snapshot is not snapshot:
+            return
+        # The fields of a machine that inherits `snapshot` and `restore` have not been validated.
+        with suppress(Faults):
+            forms = [catalog.of_type(self.cls)]
+            for method in self.methods.all if self.methods else ():
+                if method.kind != QUERY:
+                    # An untyped parameter receives plain JSON, and never an enum member.
+                    forms += [form for form in method.parameters.values() if form is not catalog.any]
+            enums.of_machine[self.cls] = enums.numbers_in(forms)
 
     def survey(self) -> None:
         """Registers the project's classes and functions by name. All instances of a build must know the same names."""
@@ -244,6 +260,8 @@ class Definition:
         for cls in [cls for module in names.own_modules() for cls in names.own_classes(module)]:
             with suppress(ValueError):
                 catalog.of_class(cls)
+        # An untyped field can hold the classes that were just added.
+        self.record_enums()
         if host.environment is not None:
             library.take_along()
             if self.has_store:
@@ -257,7 +275,10 @@ class Definition:
         )
 
 
-def own_restore(method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:
+def own_restore(cls: type, method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:
+    if numbers := enums.of_machine.get(cls):
+        with unlimited("the state"):
+            file = BufferedReader(BytesIO(b"".join(enums.checked([file.read()], numbers))))
     return OwnRestore().call(method, file)
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any, BinaryIO
 
+from . import enums
 from .catalog import catalog
 from .host import running
 from .messages import decoder_of, dumps, encode
@@ -27,11 +28,14 @@ def from_json(kind: Any, json: Any) -> Any:
 def snapshot(state: Any, file: BinaryIO) -> None:
     for piece in packed(catalog.of_type(type(state)), state):
         file.write(piece)
+    if numbers := enums.of_machine.get(type(state)):
+        file.write(enums.trailer(numbers))
 
 
 def restore(cls: type, file: BinaryIO, migrate: Callable[[Any], Any] | None = None) -> Any:
     made = catalog.of_type(cls)
-    saved = read_state(iter(lambda: file.read(BLOCK_BYTES), b""))
+    pieces = iter(lambda: file.read(BLOCK_BYTES), b"")
+    saved = read_state(enums.checked(pieces, enums.of_machine.get(cls, {})))
     if migrate:
         saved = migrated(saved, migrate)
     return load(made, running.database.move_maps(saved) if running.database else saved)

@@ -3,13 +3,13 @@
 import json
 import sys
 from collections.abc import Sequence
-from enum import Flag
 from importlib import import_module
 from zlib import adler32, crc32
 
 from ..base import Form
 from ..catalog import catalog
 from ..classes import Converted, Derived, Member, Narrow
+from ..enums import numbers_in
 from ..mappings import Mapping
 from ..records import Fields, Nominal
 from ..scalars import STR
@@ -40,31 +40,19 @@ def described(machine: type, shape: Shape, parts: int) -> Json:
         "key": shape.words,
         "version": shape.version,
         "migrates": shape.migrate is not None,
-        "type": row_type | Fingerprint(machine).annotations(shape, row_type) | enum_members(machine, shape, parts),
+        "type": row_type | Fingerprint(machine).annotations(shape, row_type) | enum_members(shape, parts),
         "indexes": [
             {"name": each.name, "unique": each.is_unique, "encoding": each.encoding} for each in shape.indexes.values()
         ],
     }
 
 
-def enum_members(machine: type, shape: Shape, limit: int = PARTS[0]) -> Json:
+def enum_members(shape: Shape, limit: int = PARTS[0]) -> Json:
     """Returns the annotation from which a later build can tell that an enum was renumbered."""
     found: Json = {}
     for part, root in ("key", shape.key_form), ("row", shape.form):
-        reached = Fingerprint(machine)
-        reached.of(root)
-        members = {
-            (f"{form.name}.{name}", member._value_)
-            for form in reached.numbers
-            if isinstance(form, Member) and not form.by_name
-            for name, member in form.cls.__members__.items()
-            # An alias such as `DEFAULT` may move. The catalog does not preserve integers beyond 64 bits.
-            if name == member._name_ and type(member._value_) is int and member._value_.bit_length() < 64
-            # A combination of flags, such as `ALL`, may grow.
-            if not isinstance(member, Flag) or member._value_.bit_count() == 1
-        }
-        for name, number in sorted(members)[:limit]:
-            found.setdefault(part, {}).setdefault(name, []).append(number)
+        if numbers := numbers_in([root]):
+            found[part] = dict([*numbers.items()][:limit])
     return {MEMBERS: found} if found else {}
 
 

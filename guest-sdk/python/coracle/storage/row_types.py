@@ -1,6 +1,7 @@
 """Describes row types in the format of the table catalog."""
 
 from ..base import Form
+from ..enums import moved
 from ..records import Fields, Keyed, Named, Record
 from ..schema import Json, Types
 
@@ -52,9 +53,6 @@ def renumbering(old: Json, new: Json) -> str | None:
         remedies["row"] = f"{remedies['key']}, or raise the table's `version`, and convert them in its `migrate`"
     for part, remedy in remedies.items():
         before, after = (layout.get("type", {}).get(MEMBERS, {}).get(part, {}) for layout in (old, new))
-        for name in sorted(before.keys() & after.keys()):
-            # Enums of two modules can share a name, and either layout may have only one of them.
-            lost, gained = set(before[name]) - set(after[name]), set(after[name]) - set(before[name])
-            if lost and gained:
-                return f"{name} is stored as {min(lost)} in a {part}, but is now {min(gained)}: {remedy}"
+        for name, stored, now in moved(before, after):
+            return f"{name} is stored as {stored} in a {part}, but is now {now}: {remedy}"
     return None

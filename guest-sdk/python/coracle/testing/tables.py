@@ -61,7 +61,7 @@ def plan(rows: Rows, old: Json, used: list[str]) -> Json:
     check(shape, old, used)
     layout = layout_of(shape)
     # The layouts of a harness have no annotations, so the members of enums are recorded separately.
-    enums = {"version": shape.version, "type": enum_members(shape.owner, shape)}
+    enums = {"version": shape.version, "type": enum_members(shape)}
     if used and (reason := renumbering(old.get("enums", enums), enums)):
         refuse(shape.name, reason)
     unused = max(map(int, layouts), default=0) + 1

@@ -46,6 +46,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/collector.py" = "python/coracle/collector.py"
         "coracle/definition.py" = "python/coracle/definition.py"
         "coracle/dispatch.py" = "python/coracle/dispatch.py"
+        "coracle/enums.py" = "python/coracle/enums.py"
         "coracle/faults.py" = "python/coracle/faults.py"
         "coracle/forms.py" = "python/coracle/forms.py"
         "coracle/functions.py" = "python/coracle/functions.py"
