@@ -12,6 +12,7 @@ from unittest.mock import patch
 from zoneinfo import ZoneInfo
 
 from coracle import Table, after, command, machine, table, timer
+from coracle.catalog import catalog
 from coracle.storage.declaration import declaration_of
 from coracle.storage.shapes import Shape
 from coracle.testing import BadCall, Harness, upgraded
@@ -67,6 +68,8 @@ class Zones(unittest.TestCase):
             self.assertRaisesRegex(BadCall, "offset", Harness(Diary).book, BOOKED)
             Harness(Diary).book("2030-07-01T14:00:00Z[Test/Town]")
 
+    # A class that another test has registered would make untyped rows opaque, which hides the fingerprint.
+    @patch.dict(catalog.forms, clear=True)
     def test_a_build_with_other_zones_declares_another_row_type(self):
         def row_types(row):
             declared = table()
