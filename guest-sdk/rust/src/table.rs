@@ -13,8 +13,10 @@ pub(crate) mod instant; // times as sortable strings
 pub(crate) mod key; // keys as ordered bytes
 pub(crate) mod open; // a table without its types
 pub(crate) mod scan; // ranges of rows
+mod spellings; // equal decimals in keys
 mod time_text; // times in custom formats
 pub(crate) mod unwritten; // names that a row type only reads
+mod years; // the order of far dates in keys
 
 use std::borrow::Borrow;
 use std::cell::{OnceCell, RefCell};
@@ -99,7 +101,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
                 .as_mut()
                 .map(|pending| &mut pending.row);
         }
-        let stored = self.flushed().get(&key)?;
+        let stored = self.flushed().find_encoded(key)?;
         Some(self.borrow_row(stored))
     }
 
@@ -242,7 +244,9 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
 
     fn replacement(&self, key: &K, row: V) -> BorrowedRow<V> {
         let open = self.flushed();
-        let key = open.or_refuse(open.declared.keys.encode(key));
+        let key = open.declared.keys.encode(key);
+        let key =
+            open.or_refuse(key.and_then(|key| key::check_length(spellings::as_stored(open, key))));
         // Only indexes need the old row, to delete its entries.
         let old = key.as_ref().filter(|_| !self.indexes.is_empty());
         let old = old.and_then(|key| open.get(key));
@@ -442,7 +446,8 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Entries<K, 
     }
 }
 
-/// A read-only view of a row.
+/// A read-only copy of a row. A change through a `Cell` or a similar type affects only the copy; use
+/// [`Table::get_mut`] to change the row.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub struct Ref<'a, V>(V, #[serde(skip)] PhantomData<&'a ()>);

@@ -30,7 +30,8 @@ pub(super) fn hidden_part(part: &Value) -> Option<Value> {
     ))
 }
 
-fn sortable(text: &str) -> Option<String> {
+/// Returns a decimal without an exponent, a plus sign or redundant zeros.
+pub(super) fn canonical(text: &str) -> Option<String> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -45,8 +46,19 @@ fn sortable(text: &str) -> Option<String> {
     let whole = format!("{:0>1}", digits[..point].trim_start_matches('0'));
     let fraction = digits[point..].trim_end_matches('0');
     let separator = if fraction.is_empty() { "" } else { "." };
-    let magnitude = format!("{:04}:{whole}{separator}{fraction}", whole.len());
-    if !text.starts_with('-') || (whole == "0" && fraction.is_empty()) {
+    let is_negative = text.starts_with('-') && (whole != "0" || !fraction.is_empty());
+    let sign = if is_negative { "-" } else { "" };
+    Some([sign, &whole, separator, fraction].concat())
+}
+
+fn sortable(text: &str) -> Option<String> {
+    let text = canonical(text)?;
+    let unsigned = text.trim_start_matches('-');
+    let magnitude = format!(
+        "{:04}:{unsigned}",
+        unsigned.find('.').unwrap_or(unsigned.len())
+    );
+    if !text.starts_with('-') {
         return Some(magnitude);
     }
     let complement = magnitude.bytes().map(|byte| match byte {

@@ -24,6 +24,7 @@ pub struct Declared {
     pub(crate) name: &'static str,
     pub(crate) version: u32,
     pub(crate) migrates: bool,
+    /// An index that needs a companion is followed by that companion.
     pub(crate) indexes: Vec<Index>,
     pub(crate) keys: Keys,
     /// Whether serde hides a part of the row type.
@@ -53,7 +54,11 @@ impl Declared {
                     index.name
                 ));
             }
+            let needs_companion = index.needs_companion();
             indexes.push(index);
+            if needs_companion {
+                indexes.push(Index::new(fields, false, &attributes.row, table)?.into_companion());
+            }
         }
         Ok(Self {
             name,

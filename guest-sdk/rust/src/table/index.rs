@@ -32,6 +32,8 @@ pub(super) struct IndexedField {
     warns_if_absent: Cell<bool>,
     /// Whether only a stored row can show the value of the field when it is absent.
     may_hide_default: bool,
+    /// Whether the rows may be variants of an enum that declare the field differently.
+    may_vary: bool,
     /// Whether only a stored row can show that a text is a decimal.
     may_hide_decimal: bool,
     pub(super) wanted: PartType,
@@ -144,7 +146,6 @@ impl IndexedField {
         };
         let mut wanted = PartType::of(&row["properties"][name]);
         wanted.is_unordered &= !is_decimal;
-        wanted.sorts_all_years = is_naive;
         let probe = &|example| table.echo(&example);
         let mut source = Source::of(name, row, probe);
         let is_declared = row["properties"][name].is_object();
@@ -178,6 +179,7 @@ impl IndexedField {
         Ok(Self {
             warns_if_absent: (source.default != Some(Value::Null)).into(),
             may_hide_default,
+            may_vary: may_hide_default && !is_declared,
             may_hide_decimal,
             source,
             wanted,
@@ -276,6 +278,21 @@ impl Index {
         })
     }
 
+    /// Whether scans need a second index that lists omitted defaults by value. A unique index lists them under null,
+    /// among the variants without the field, so a lookup would have to read all of those rows.
+    pub(super) fn needs_companion(&self) -> bool {
+        self.is_unique && self.fields.iter().any(|field| field.may_vary)
+    }
+
+    /// Turns a non-unique index into the companion of the unique index on the same fields.
+    pub(super) fn into_companion(mut self) -> Self {
+        self.name.push_str("+defaults");
+        for field in &self.fields {
+            field.warns_if_absent.set(false);
+        }
+        self
+    }
+
     pub(crate) fn table(&self, of: &str) -> String {
         [of, ".", &self.name].concat()
     }
@@ -323,21 +340,17 @@ impl Index {
         at: usize,
     ) -> Result<bool, String> {
         let table = self.table(open.declared.name);
-        let entries = |prefix: &[u8], is_reversed, limit| {
+        let entries = |prefix: &[u8], limit| {
             open.store
-                .scan(&table, prefix, &key::above(prefix), is_reversed, limit)
+                .scan(&table, prefix, &key::above(prefix), false, limit)
         };
         let mut sought = parts[..=at].to_vec();
-        self.match_decimals(open, &mut sought, at + 1)?;
-        if !entries(&self.encode(&mut sought.clone())?, false, 1).is_empty() {
+        self.match_decimals(open, &mut sought, at + 1, false)?;
+        if !entries(&self.encode(&mut sought.clone())?, 1).is_empty() {
             return Ok(false);
         }
         sought[at] = Value::Null;
-        let mut samples = entries(&self.encode(&mut sought)?, false, MAX_SAMPLED_ROWS);
-        // The rows under null may be variants without the field. The last entry is the most likely to have it.
-        if self.is_unique && !samples.is_empty() {
-            samples.extend(entries(&[], true, 1));
-        }
+        let samples = entries(&self.encode(&mut sought)?, MAX_SAMPLED_ROWS);
         Ok(samples.iter().any(|entry| {
             open.get(key::skip_parts(&entry.key, self.fields.len()))
                 .and_then(|row| RowProbe::new(typed, &row.value))
@@ -374,12 +387,13 @@ impl Index {
     }
 
     /// Converts the values of a lookup or a bound for the fields in which the index has hidden decimals. The first
-    /// `exact` values are compared only for equality.
+    /// `exact` values are compared only for equality. Integers sort before all decimals, and other texts after them.
     pub(super) fn match_decimals(
         &self,
         open: &Open,
         parts: &mut [Value],
         exact: usize,
+        is_cursor: bool,
     ) -> Result<(), String> {
         for (at, field) in self.fields.iter().enumerate().take(parts.len()) {
             if !field.may_hide_decimal || !matches!(parts[at], Value::Text(_) | Value::Int(_)) {
@@ -403,17 +417,35 @@ impl Index {
             if !has_entry(&[key::BYTES, b'-'], &[key::STRING]) {
                 continue;
             }
-            let (name, plain) = (&field.source.member, key::encode(&parts[at..=at])?);
-            let is_ambiguous = match at < exact {
-                true => has_entry(&plain, &key::above(&plain)),
-                false => {
-                    has_entry(&[key::FALSE], &[key::BYTES])
-                        || has_entry(&[key::STRING], &[key::STRING, b':'])
-                }
+            let has_value = |part: &Value| {
+                key::encode(std::slice::from_ref(part))
+                    .is_ok_and(|part| has_entry(&part, &key::above(&part)))
             };
+            let is_integer = matches!(parts[at], Value::Int(_));
+            if at >= exact && has_entry(&[key::FALSE], &[key::BYTES]) {
+                if !is_cursor {
+                    open.warn_of_order(
+                        &table,
+                        "integers and decimals separately, so 2 sorts before 1.5",
+                    );
+                }
+                if is_integer {
+                    continue;
+                }
+            }
+            let is_plain = (at < exact || is_cursor) && has_value(&parts[at]);
+            let is_decimal = || decimal.as_ref().is_some_and(has_value);
+            if is_plain && (is_integer || !is_decimal()) {
+                continue;
+            }
+            let is_ambiguous = is_plain
+                || (at >= exact
+                    && has_entry(&[key::STRING], &[key::STRING, b':'])
+                    && !(is_cursor && is_decimal()));
             assert!(
                 !is_ambiguous,
-                "`{table}` has both decimals and other values in `{name}`: give the field one type"
+                "`{table}` has both decimals and other values in `{}`: give the field one type",
+                field.source.member
             );
             parts[at] = decimal.unwrap_or_else(|| {
                 panic!(

@@ -64,7 +64,7 @@ fn formatted(
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction:0<9}Z")
 }
 
-fn sortable_year(year: i64) -> String {
+pub(super) fn sortable_year(year: i64) -> String {
     // A minus sign sorts before all digits, and a colon sorts after them.
     match year {
         ..0 => format!("-{:012}", YEAR_BIAS + year),

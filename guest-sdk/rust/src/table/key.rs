@@ -20,7 +20,7 @@ const NATURAL: u8 = 5;
 pub(super) const BYTES: u8 = 6;
 pub(super) const STRING: u8 = 7;
 /// The terminator of a string or byte string.
-const END: [u8; 2] = [0, 1];
+pub(super) const END: [u8; 2] = [0, 1];
 /// The initial buffer capacity, which is enough for most keys.
 const USUAL_KEY_BYTES: usize = 48;
 
@@ -71,9 +71,7 @@ pub(super) struct PartType {
     is_optional: bool,
     is_date: bool,
     is_uuid: bool,
-    is_naive: bool,
-    /// Whether a date or a naive time after the year 9999 sorts correctly, which is true only in an index.
-    pub(super) sorts_all_years: bool,
+    pub(super) is_naive: bool,
     /// A decimal, a duration or an IP address that is stored as text, so that a range would select the wrong rows.
     pub(super) is_unordered: bool,
     /// Whether an indexed field parses its text in a way that the SDK does not know.
@@ -90,7 +88,6 @@ impl PartType {
             is_optional,
             is_date: shape["format"] == "date",
             is_naive: instant::is_naive(shape),
-            sorts_all_years: false,
             has_custom_format: false,
             is_uuid: shape["format"] == "uuid",
             is_unordered: shape["format"] == "decimal"
@@ -104,7 +101,7 @@ impl PartType {
     /// Whether a part is a text that does not sort chronologically, where a date or a time is expected.
     pub(super) fn is_malformed(self, part: &Value) -> bool {
         if self.is_naive && matches!(part, Value::Text(text) if text.starts_with(['+', ':'])) {
-            return !self.sorts_all_years;
+            return false;
         }
         (self.is_date || self.kind == Some(Kind::Instant))
             && matches!(part, Value::Text(text) if !instant::is_comparable(text, self.is_date))
@@ -138,6 +135,8 @@ pub(crate) struct Keys {
     pub(crate) former_kinds: Vec<Kind>,
     shapes: Vec<Shape>,
     pub(super) wanted: Vec<PartType>,
+    /// The positions of the decimals.
+    pub(super) decimals: Vec<usize>,
     is_tuple: bool,
     is_enum: bool,
 }
@@ -159,6 +158,9 @@ impl Keys {
             former_kinds: parts.iter().map(former_kind).collect::<Option<_>>()?,
             shapes: parts.to_vec(),
             wanted: parts.iter().map(PartType::of).collect(),
+            decimals: Vec::from_iter(
+                (0..parts.len()).filter(|&at| parts[at]["format"] == "decimal"),
+            ),
             is_tuple: items.is_some(),
             is_enum: shape["enum"].is_array(),
         })
@@ -170,13 +172,6 @@ impl Keys {
             part => self.encode_parts(&mut [part]),
         };
         check_length(bytes?)
-    }
-
-    /// Whether a key has a date with a signed year, whose text does not sort chronologically.
-    pub(super) fn has_signed_year(&self, key: &[u8]) -> bool {
-        self.wanted.iter().enumerate().any(|(position, part)| {
-            part.is_naive && matches!(skip_parts(key, position), [STRING, b'+' | b'-', ..])
-        })
     }
 
     /// Encodes the first parts of a key.

@@ -9,7 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::declared::Declared;
 use super::fields::Typed;
 use super::index::IndexedRow;
-use super::key;
+use super::{key, spellings};
 use crate::environment::warn;
 use crate::store::{self, MAX_VALUE_BYTES, Row, Store};
 
@@ -86,7 +86,7 @@ impl Open {
     }
 
     /// Warns once per table. This is not an error, because pagination and values of a fixed width work in text order.
-    pub(super) fn warn_of_text_order(&self, table: &str, problem: &str) {
+    pub(super) fn warn_of_order(&self, table: &str, problem: &str) {
         if !self.has_warned.replace(true) {
             warn(&format!(
                 "a range of `{table}` compares {problem}: store an integer instead"
@@ -106,7 +106,17 @@ impl Open {
     }
 
     pub(super) fn find(&self, key: &impl Serialize) -> Option<Row> {
-        self.get(&self.declared.keys.encode(key).ok()?)
+        self.find_encoded(self.declared.keys.encode(key).ok()?)
+    }
+
+    /// Like `get`, but also finds a key that spells its decimals differently.
+    pub(super) fn find_encoded(&self, key: Vec<u8>) -> Option<Row> {
+        match self.get(&key) {
+            None if !self.declared.keys.decimals.is_empty() => {
+                self.get(&spellings::as_stored(self, key))
+            }
+            row => row,
+        }
     }
 
     pub(super) fn count(&self) -> u64 {
@@ -121,12 +131,6 @@ impl Open {
         before: Option<&PreviousRow>,
         after: Option<&[u8]>,
     ) {
-        if self.declared.keys.has_signed_year(key) {
-            self.warn_of_text_order(
-                self.declared.name,
-                "dates as text, so years outside 0 to 9999 sort first",
-            );
-        }
         match after {
             Some(json) if self.or_refuse(check_size(key, json)).is_none() => return,
             Some(json) => store::put(self.declared.name, key, self.layout, json),

@@ -10,7 +10,8 @@ use super::fields::Typed;
 use super::index::Index;
 use super::key::{self, PartType};
 use super::open::Open;
-use super::{Ref, Table, or_panic, time_text};
+use super::years::{self, Years};
+use super::{Ref, Table, or_panic, spellings, time_text};
 use crate::Value;
 use crate::store::{IndexTarget, MAX_SCAN_BYTES, Row, Store};
 
@@ -201,8 +202,7 @@ impl Cursor {
         is_new: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Option<Row> {
         if self.pages.is_none() {
-            let name = self.range.index.as_ref();
-            let index = name.map(|name| &open.declared.indexes[find_index(open, name)]);
+            let index = self.range.choose_index(open);
             self.pages = open.or_refuse(self.range.pages(typed, open, index));
         }
         let wanted = self
@@ -265,12 +265,12 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: PartType, part
 /// Warns if a bound of `start` or `end` may select the wrong rows, because the values sort as text.
 fn check_text_order(open: &Open, table: &str, wanted: PartType, bound: &str) {
     if wanted.is_unordered {
-        open.warn_of_text_order(
+        open.warn_of_order(
             table,
             "decimals, durations or IP addresses as text, so 10 sorts before 9",
         );
     } else if time_text::sorts_wrongly(bound) {
-        open.warn_of_text_order(table, "times as text, which is not chronological");
+        open.warn_of_order(table, "times as text, which is not chronological");
     }
 }
 
@@ -293,6 +293,22 @@ fn last_part(open: &Open, table: &str, position: usize) -> Option<Value> {
 }
 
 impl Range {
+    /// Returns the index to read. A lookup of null stays in a unique index, which lists omitted defaults under null.
+    fn choose_index<'o>(&mut self, open: &'o Open) -> Option<&'o Index> {
+        let indexes = &open.declared.indexes;
+        let position = find_index(open, self.index.as_ref()?);
+        let has_null = match &self.values {
+            Some(Value::List(values)) => values.contains(&Value::Null),
+            value => *value == Some(Value::Null),
+        };
+        if has_null || !indexes[position].needs_companion() {
+            return Some(&indexes[position]);
+        }
+        let companion = &indexes[position + 1];
+        self.index = Some(companion.name.clone());
+        Some(companion)
+    }
+
     fn pages(
         &mut self,
         typed: &dyn Typed,
@@ -313,18 +329,16 @@ impl Range {
         if let Some(index) = index {
             self.defaults = index.take_defaults(typed, open, &mut values)?;
         }
-        let encode = |rest: &[Value]| -> Result<_, String> {
+        let first_key_part = index.map_or(0, |index| index.fields.len());
+        let encode = |rest: &[Value], is_cursor: bool| -> Result<_, String> {
             let mut all = [&values, rest].concat();
             let Some(index) = index else {
                 return open.declared.keys.encode_parts(&mut all);
             };
-            let mut key = all.split_off(index.fields.len().min(all.len()));
-            index.match_decimals(open, &mut all, values.len())?;
-            Ok([
-                index.encode(&mut all)?,
-                open.declared.keys.encode_parts(&mut key)?,
-            ]
-            .concat())
+            let mut key = all.split_off(first_key_part.min(all.len()));
+            index.match_decimals(open, &mut all, values.len(), is_cursor)?;
+            let key = open.declared.keys.encode_parts(&mut key)?;
+            Ok([index.encode(&mut all)?, spellings::as_stored(open, key)].concat())
         };
         let table = index.map_or_else(
             || open.declared.name.to_owned(),
@@ -335,8 +349,11 @@ impl Range {
                 check_time_format(open, &table, position, text);
             }
         }
-        let base = encode(&[])?;
-        let (mut start, mut end) = (base.clone(), key::above(&base));
+        let dates = Vec::from_iter((first_key_part..kinds.len()).filter(|&at| kinds[at].is_naive));
+        let base = encode(&[], false)?;
+        let (mut start, mut end) = (Vec::new(), key::above(&[]));
+        // Prefixes select stored text, whereas the other bounds follow the order of dates.
+        let (mut lowest, mut limit) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
             let mut rest = parts(value, values.len());
             for (part, position) in rest.iter().zip(values.len()..) {
@@ -358,23 +375,36 @@ impl Range {
                 index.take_defaults(typed, open, &mut all)?;
                 rest = all.split_off(values.len());
             }
-            let at = encode(&rest)?;
+            let mut at = encode(&rest, matches!(bound, Bound::After))?;
+            if let (Bound::Prefix, None) = (bound, index) {
+                at.truncate(open.declared.keys.prefix(value, &at).len());
+            }
+            if index.is_none() {
+                at = spellings::as_stored(open, at);
+            }
+            if !matches!(bound, Bound::Prefix) {
+                at = years::sortable(at, &dates);
+            }
             match bound {
                 Bound::Start => start = start.max(at),
                 Bound::After if !self.is_reversed => start = start.max(key::above(&at)),
                 Bound::After | Bound::End => end = end.min(at),
                 Bound::Prefix => {
-                    let prefix = match index {
-                        Some(_) => &at,
-                        None => open.declared.keys.prefix(value, &at),
-                    };
-                    (start, end) = (start.max(prefix.to_vec()), end.min(key::prefix_end(prefix)));
+                    (limit, lowest) = (limit.min(key::prefix_end(&at)), lowest.max(at));
                 }
             }
         }
+        let (start, end, years) = match dates.is_empty() {
+            true => (start.max(lowest), end.min(limit), None),
+            false => {
+                let years = Years::new(dates, [start, end], [lowest, limit]);
+                (Vec::new(), Vec::new(), Some(Box::new(years)))
+            }
+        };
         Ok(Pages {
             start,
             end,
+            years,
             table,
             target: index.map(|index| IndexTarget {
                 table: open.declared.name,
@@ -393,12 +423,14 @@ impl Range {
 
 /// Fetches pages of raw rows from `start` (inclusive) to `end` (exclusive).
 pub(crate) struct Pages {
-    table: String,
+    pub(super) table: String,
     /// Set if `table` is an index whose entries come with the values of their rows.
     target: Option<IndexTarget>,
-    start: Vec<u8>,
-    end: Vec<u8>,
-    is_reversed: bool,
+    pub(super) start: Vec<u8>,
+    pub(super) end: Vec<u8>,
+    pub(super) is_reversed: bool,
+    /// Chooses `start` and `end` for each page if the keys have naive dates.
+    years: Option<Box<Years>>,
     page: std::vec::IntoIter<Row>,
     page_rows: usize,
 }
@@ -411,6 +443,7 @@ impl Pages {
             start: Vec::new(),
             end: key::above(&[]),
             is_reversed,
+            years: None,
             page: Vec::new().into_iter(),
             page_rows: FIRST_PAGE_ROWS,
         }
@@ -418,26 +451,37 @@ impl Pages {
 
     /// Returns the next row. If a new page is needed, fetches at most `wanted` rows.
     pub(crate) fn next(&mut self, store: &Store, wanted: usize) -> Option<Row> {
-        if self.page.len() == 0 && self.start < self.end && wanted > 0 {
-            let max_rows = self.page_rows.min(wanted);
-            let (table, start, end, count) =
-                (&self.table, &self.start[..], &self.end[..], max_rows as u32);
-            let rows = match self.target {
-                Some(target) => {
-                    store.scan_index(table, target, (start, end), self.is_reversed, count)
-                }
-                None => store.scan(table, start, end, self.is_reversed, count),
+        if self.page.len() == 0 && wanted > 0 {
+            let mut years = self.years.take();
+            let rows = match &mut years {
+                Some(years) => years.fetch(self, store, wanted),
+                None => self.fetch(store, wanted),
             };
-            let is_full = rows.len() == max_rows
-                || rows.iter().map(Row::bytes).sum::<usize>() >= MAX_SCAN_BYTES;
-            match rows.last().filter(|_| is_full) {
-                Some(last) if self.is_reversed => self.end.clone_from(&last.key),
-                Some(last) => self.start = [&last.key[..], &[0]].concat(),
-                None => self.end.clear(),
-            }
-            self.page = rows.into_iter();
-            self.page_rows = MAX_PAGE_ROWS.min(self.page_rows * 4);
+            (self.page, self.years) = (rows.into_iter(), years);
         }
         self.page.next()
+    }
+
+    /// Fetches at most `wanted` rows in stored order, and removes them from the range.
+    pub(super) fn fetch(&mut self, store: &Store, wanted: usize) -> Vec<Row> {
+        if self.start >= self.end {
+            return Vec::new();
+        }
+        let max_rows = self.page_rows.min(wanted);
+        let (table, start, end, count) =
+            (&self.table, &self.start[..], &self.end[..], max_rows as u32);
+        let rows = match self.target {
+            Some(target) => store.scan_index(table, target, (start, end), self.is_reversed, count),
+            None => store.scan(table, start, end, self.is_reversed, count),
+        };
+        let is_full =
+            rows.len() == max_rows || rows.iter().map(Row::bytes).sum::<usize>() >= MAX_SCAN_BYTES;
+        match rows.last().filter(|_| is_full) {
+            Some(last) if self.is_reversed => self.end.clone_from(&last.key),
+            Some(last) => self.start = [&last.key[..], &[0]].concat(),
+            None => self.end.clear(),
+        }
+        self.page_rows = MAX_PAGE_ROWS.min(self.page_rows * 4);
+        rows
     }
 }

@@ -166,3 +166,21 @@ fn types_that_accept_any_value_do_not_force_a_conversion() {
     }
     assert!(!schema::<Documents>().contains("x-opaque"));
 }
+
+#[test]
+fn a_cell_changes_the_row_only_through_a_mutable_reference() {
+    methods! {
+        struct Counters { rows: Table<u8, std::cell::Cell<u8>> }
+
+        impl Counters {
+            #[command]
+            fn count(&mut self) -> u8 {
+                self.rows.insert(0, 1.into());
+                self.rows.get_mut(&0).unwrap().set(2);
+                self.rows.get(&0).unwrap().set(3);
+                self.rows.get(&0).unwrap().get()
+            }
+        }
+    }
+    assert_eq!(Harness::<Counters>::new().call("count", ()), Ok(2.into()));
+}

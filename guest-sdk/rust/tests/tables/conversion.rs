@@ -285,20 +285,20 @@ fn an_index_sorts_dates_of_all_years_chronologically() {
 }
 
 #[test]
-#[should_panic = "does not accept the bound"]
-fn a_year_above_9999_is_not_a_bound_for_naive_keys() {
+fn a_year_above_9999_is_a_bound_for_naive_keys() {
     let harness = table!(<chrono::NaiveDateTime, u8>, [("2026-01-01T00:00:00", 0)]);
     let scan = harness.state().rows.iter();
-    scan.end("+262142-12-31T23:59:59").count();
+    assert_eq!(scan.end("+262142-12-31T23:59:59").count(), 1);
 }
 
 #[test]
 fn a_date_of_any_year_is_a_key() {
-    for day in ["+262142-12-31", "-0044-03-15"] {
+    for (day, is_later) in [("+262142-12-31", true), ("-0044-03-15", false)] {
         let days = table!(<chrono::NaiveDate, u8>, [("9999-12-31", 0), (day, 1)]);
         let key: chrono::NaiveDate = serde_json::from_value(json!(day)).unwrap();
         assert_eq!(*days.state().rows.get(&key).unwrap(), 1);
-        assert_eq!(days.state().rows.iter().after(Some(day)).to_vec(), [0]);
+        let scan = days.state().rows.iter().after(Some(day));
+        assert_eq!(if is_later { scan.reverse() } else { scan }.to_vec(), [0]);
         let texts = table!(<String, u8>, [(day, 0)]);
         assert_eq!(refusal!(texts, <chrono::NaiveDate, u8>), None);
     }

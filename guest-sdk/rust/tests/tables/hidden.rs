@@ -133,6 +133,46 @@ fn a_range_cannot_compare_decimals_with_strings() {
 }
 
 #[test]
+fn a_field_with_decimals_and_other_types_is_looked_up_and_paged() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Row {
+        Count { at: u8 },
+        Number { at: Price },
+        Text { at: String },
+    }
+    let kinds = ["Count", "Count", "Number", "Number", "Text", "Text"];
+    let values = [
+        json!(2),
+        json!(30),
+        json!("1.5"),
+        json!("10"),
+        json!("1a"),
+        json!("7"),
+    ];
+    let rows = kinds
+        .iter()
+        .zip(&values)
+        .map(|(kind, at)| json!({"kind": kind, "at": at}));
+    let rows = Vec::from_iter((0..).zip(rows));
+    for count in [4, 6] {
+        let harness = table!(#[index(at)] <u32, Row>, rows[..count as usize]);
+        let scan = || harness.state().rows.iter().index("at");
+        for (id, value) in (0..count).zip(&values) {
+            assert_eq!(ids(scan().by("at", value)), [id]);
+            assert_eq!(
+                ids(scan().after(Some((value, id)))),
+                Vec::from_iter(id + 1..count)
+            );
+        }
+        assert_eq!(ids(scan().start(1).end(10)), [0]);
+        if count == 4 {
+            assert_eq!(ids(scan().start("2").end("20")), [3]);
+        }
+    }
+}
+
+#[test]
 fn flattened_dates_of_all_years_sort_chronologically() {
     let days = ["-0100-01-01", "-0044-03-15", "2026-01-01", "+262142-12-31"];
     let harness = table!(#[index(at)] <u32, Flat<At<NaiveDate>>>, rows_at(&days));
@@ -263,6 +303,39 @@ fn a_lookup_of_a_unique_default_skips_variants_without_the_field() {
     }
     let harness = table!(#[unique(at)] <u32, Row>, rows);
     assert_eq!(ids(harness.state().rows.by("at", 0).limit(2)), [9, 12]);
+}
+
+#[test]
+fn a_unique_default_is_found_in_variants_that_declare_the_field_differently() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Row {
+        Omits(Skipped<Status>),
+        Writes { at: Status },
+        Without {},
+    }
+    let mut rows = Vec::from_iter((0..20).map(|id| (id, json!({"kind": "Without"}))));
+    for id in [9, 12] {
+        rows[id].1 = json!({"kind": "Omits"});
+    }
+    let mut harness = table!(#[unique(at)] <u32, Row>, rows);
+    assert_eq!(
+        ids(harness.state().rows.by("at", Status::InProgress)),
+        [9, 12]
+    );
+
+    let written = |id: u32| [[(id, json!({"kind": "Writes", "at": Status::InProgress}))]];
+    harness.call("add", written(10)).unwrap();
+    refused(harness.call("add", written(11)), "`at` is unique");
+    let upgraded = harness.upgrade().unwrap();
+    for harness in [harness, upgraded] {
+        let rows = &harness.state().rows;
+        assert_eq!(ids(rows.by("at", Status::InProgress)), [9, 10, 12]);
+        assert_eq!(
+            ids(rows.iter().index("at").after(Some((Status::InProgress, 9)))),
+            [10, 12]
+        );
+    }
 }
 
 #[test]

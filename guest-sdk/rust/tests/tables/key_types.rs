@@ -130,10 +130,13 @@ fn a_malformed_date_is_not_a_bound() {
         let panic = catch_unwind(AssertUnwindSafe(count)).unwrap_err();
         panic.downcast::<String>().unwrap().contains("the bound")
     };
-    // The last text is that of chrono's `NaiveDate::MAX`, which sorts before all ordinary dates.
+    // The last text is that of chrono's `NaiveDate::MAX`, which is a date but not an instant.
     for text in ["2026-1-5", "01/05/2026", "20260105", "+262142-12-31"] {
         let days = with_keys::<Days>(["2026-01-09"]);
-        assert!(is_refused(&|| days.state().rows.iter().end(text).count()));
+        match text.starts_with('+') {
+            true => assert_eq!(days.state().rows.iter().end(text).count(), 1),
+            false => assert!(is_refused(&|| days.state().rows.iter().end(text).count())),
+        }
         let times = with_keys::<Times>(["2026-01-09T00:00:00Z"]);
         assert!(is_refused(&|| times.state().rows.iter().end(text).count()));
     }

@@ -3,6 +3,8 @@
 mod calls; // limits, refusals and misuse
 #[macro_use]
 mod conversion; // validation of all rows, and stable values
+mod decimal_keys; // equal decimals as keys
+mod far_dates; // the order of years outside 0 to 9999 in keys
 mod hidden; // indexes on flattened fields and custom formats
 mod key_types; // prefixes, cursors, and times and enums as keys
 mod keys; // the bytes that all SDKs share

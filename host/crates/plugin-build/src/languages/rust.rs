@@ -60,7 +60,7 @@ pub(crate) const RUST: Language = Language {
         "methods/macros.rs" "methods/refusal.rs" "methods/schema.rs" "methods/shape.rs" "methods/test_host.rs"
         "methods/known.rs" "store.rs" "store/imported.rs" "store/memory.rs" "table.rs" "table/catalog.rs"
         "table/fields.rs" "table/index.rs" "table/instant.rs" "table/key.rs" "table/open.rs" "table/convert.rs"
-        "table/time_text.rs" "table/decimal.rs" "table/index_probe.rs"
+        "table/time_text.rs" "table/decimal.rs" "table/index_probe.rs" "table/spellings.rs" "table/years.rs"
         "table/scan.rs" "table/declared.rs" "table/defaults.rs" "testing/row_types.rs" "testing/tables.rs"
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
         "testing/exact.rs" "testing/timer_keys.rs" "table/unwritten.rs" "table/index_source.rs"
