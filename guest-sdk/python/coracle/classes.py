@@ -90,7 +90,7 @@ class Derived(Nominal, Compound):
             if isinstance(self.inner, Compound)
             else self.inner.write(plain, out, depth)
         )
-        attributes = write_attributes(attributes_of(value, self.slots), out, depth + 3)
+        attributes = write_attributes(self.cls, attributes_of(value, self.slots), out, depth + 3)
         return out.tag("as", ["with attributes", [json, attributes]]) if attributes else json
 
     def read(self, json: Any, source: Reader) -> Any:

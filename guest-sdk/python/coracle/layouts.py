@@ -5,7 +5,7 @@ import dis
 import inspect
 import sys
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cached_property, partial
 from itertools import pairwise
 from types import MemberDescriptorType
 from typing import (
@@ -184,6 +184,15 @@ def attributes_of(value: Any, slots: dict[str, MemberDescriptorType]) -> dict[st
             pass
     found |= getattr(value, "__dict__", {})
     return {name: item for name, item in found.items() if name not in BOOKKEEPING}
+
+
+def is_cached(cls: type, name: str) -> bool:
+    """True for the result of a `cached_property`."""
+    # attrs replaces the property by a slot, and keeps its function in a default of `__getattr__`.
+    defaults = getattr(getattr(cls, "__getattr__", None), "__defaults__", None)
+    if hasattr(cls, "__attrs_attrs__") and defaults and type(defaults[0]) is dict and name in defaults[0]:
+        return True
+    return isinstance(inspect.getattr_static(cls, name, None), cached_property)
 
 
 def native_base(cls: type) -> Any:

@@ -6,7 +6,7 @@ from reprlib import repr as short
 from typing import Any, TypeVar
 
 from .base import Compound, Form, Mismatch, Unfit, Unknown, named, tag_of
-from .layouts import attributes_of, blank_maker, is_frozen, slots_of
+from .layouts import attributes_of, blank_maker, is_cached, is_frozen, slots_of
 from .names import find, name_of
 from .splitting import shape_of
 from .walks import Reader, Writer
@@ -179,7 +179,7 @@ class Record(Fields):
         json = self.written(values, out, depth).copy()
         json |= {name: out.tag("as", ["unset", None]) for name in self.names if name not in values}
         return json | write_attributes(
-            {name: attributes[name] for name in attributes if name not in self.names}, out, depth
+            self.cls, {name: attributes[name] for name in attributes if name not in self.names}, out, depth
         )
 
     def read(self, json: Any, source: Reader) -> Any:
@@ -238,10 +238,12 @@ def is_attribute(json: Any, source: Reader) -> bool:
     return source.marked and tag_of(json) == "as" and named(json["~#as"])[0] == ATTRIBUTE
 
 
-def write_attributes(attributes: dict[str, Any], out: Writer, depth: int) -> dict[str, Any]:
+def write_attributes(cls: type, attributes: dict[str, Any], out: Writer, depth: int) -> dict[str, Any]:
     """Encodes undeclared attributes with a tag, which distinguishes them from fields that a later build has removed."""
     json = {}
     for name, item in attributes.items():
+        if out.is_row and is_cached(cls, name):
+            continue
         try:
             json[out.key(name)] = out.tag("as", [ATTRIBUTE, out.any.write(item, out, depth + 2)])
         except Unfit as error:
@@ -255,6 +257,8 @@ def read_attributes(value: Any, json: dict[str, Any], slots: dict[str, Any], sou
             name, attribute = source.key(key), source.any.read(item, source)
         except Unfit as error:
             raise error.at(f".{key}") from None
+        if source.is_row and is_cached(type(value), name):
+            continue
         if name in slots:
             slots[name].__set__(value, attribute)
         elif hasattr(value, "__dict__"):

@@ -77,9 +77,9 @@ def text_of(form: Form, state: Any, first: Writer, second: Callable[[Writer], Wr
     return text, out
 
 
-def packed(form: Form, state: Any) -> Packed:
+def packed(form: Form, state: Any, writer: type[Writer] = Writer) -> Packed:
     with unlimited(form.name):
-        text, out = text_of(form, state, Writer(catalog.any), partial(Writer, catalog.any))
+        text, out = text_of(form, state, writer(catalog.any), partial(writer, catalog.any))
     if out.fragile and out.refers:
         del out
         # Only a trial restore shows whether a cycle passes an incomplete object to a `load` or hash function.

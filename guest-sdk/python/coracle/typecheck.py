@@ -21,7 +21,7 @@ class CheckingWriter(Writer):
 
     def __init__(self) -> None:
         super().__init__(catalog.any)
-        self.packs = False
+        self.packs, self.is_row = False, True
 
     def mistyped(self, form: Form, value: Any, depth: int) -> Any:
         options: list[Form] = getattr(form, "options", [form])

@@ -133,7 +133,7 @@ class Union(Form):
         reasons = []
         for candidate in candidates:
             # Try with a separate reader, because the shared objects from a failed attempt could not be discarded.
-            trial = source if source.shared is None else Reader(source.any, True)
+            trial = source if source.shared is None else type(source)(source.any, True)
             try:
                 value = candidate.read(json, trial)
             except Undecided:

@@ -40,6 +40,9 @@ class Untyped(Form):
 class Writer:
     """Encodes a state. The first pass assumes that nothing is shared. If it finds sharing, a second pass follows."""
 
+    # A row omits the results of `cached_property`, which would otherwise outlive every change to its fields.
+    is_row = False
+
     def __init__(self, anything: Untyped, first: "Writer | None" = None) -> None:
         self.any = anything
         self.second = first is not None
@@ -191,6 +194,9 @@ class Undecided(Exception):
 class Reader:
     """Decodes a state from JSON."""
 
+    # A row discards the results of `cached_property` that an earlier SDK has stored.
+    is_row = False
+
     def __init__(
         self, anything: Untyped, marked: bool, shared: list[Any] | Long | None = None, drops_unknown: bool = False
     ) -> None:
@@ -283,6 +289,14 @@ class Reader:
 
     def key(self, text: str) -> Any:
         return self.any.read(parse(text[3:]), self) if self.marked and text[:3] == ESCAPE else text
+
+
+class RowWriter(Writer):
+    is_row = True
+
+
+class RowReader(Reader):
+    is_row = True
 
 
 def fits(form: Form, json: Any, anything: Untyped, marked: bool, drops_unknown: bool = False) -> bool:

@@ -8,10 +8,10 @@ from ..catalog import catalog
 from ..migration import Opened, Opener, Uncut
 from ..records import Fields
 from ..sequences import ranks
-from ..state import Saved, dump, parse_state, unlimited, usual_parser
+from ..state import Saved, packed, parse_state, unlimited, usual_parser
 from ..text import marked_text
 from ..typecheck import CheckingWriter
-from ..walks import ROOT, Reader, Writer
+from ..walks import ROOT, Reader, RowReader, RowWriter, Writer
 
 MARKED = '{"~#state":1}\n'
 # The tag of a value that does not have its declared type.
@@ -30,13 +30,13 @@ def encode(form: Form, row: Any) -> bytes:
 
 
 def written(form: Form, row: Any) -> bytes:
-    out = spare.pop() if spare else Writer(catalog.any)
+    out = spare.pop() if spare else RowWriter(catalog.any)
     out.packs = False
     json = form.write(row, out, 0)
     if out.twice or out.shared:
-        return dump(form, row)
+        return b"".join(packed(form, row, RowWriter))
     if out.unescaped:
-        out = Writer(catalog.any, out)
+        out = RowWriter(catalog.any, out)
         out.packs = False
         json = form.write(row, out, 0)
     else:
@@ -72,7 +72,7 @@ def decode(form: Form, value: bytes, drops_unknown: bool = False, migrate: Calla
     text = value.decode().removeprefix(MARKED)
     if migrate is None and "\n" not in text and '"~#ref"' not in text:
         try:
-            return form.read(usual_parser().raw_decode(text)[0], Reader(catalog.any, True, None, drops_unknown))
+            return form.read(usual_parser().raw_decode(text)[0], RowReader(catalog.any, True, None, drops_unknown))
         except (RecursionError, ValueError):
             pass  # The slow path below lifts Python's limits, and adds the value's path to an error.
     saved, known = parse_state(text), len(ranks)
@@ -80,7 +80,7 @@ def decode(form: Form, value: bytes, drops_unknown: bool = False, migrate: Calla
     if migrate:
         saved = migrated(saved, migrate)
     with unlimited(form.name):
-        row = Reader(catalog.any, True, saved.shared, drops_unknown).walk(form, saved.json)
+        row = RowReader(catalog.any, True, saved.shared, drops_unknown).walk(form, saved.json)
     # Discard the recorded order of the row's sets, which would otherwise leak memory.
     while len(ranks) > known:
         ranks.popitem()
