@@ -6,6 +6,8 @@ import struct
 import unittest
 from dataclasses import field, make_dataclass
 from enum import Enum
+from functools import cache
+from types import ModuleType
 from typing import Any, NamedTuple, TypedDict
 from unittest.mock import patch
 from uuid import UUID, uuid4
@@ -17,7 +19,7 @@ from coracle.definition import definitions
 from coracle.storage import keys
 from coracle.testing import Harness, upgraded
 from test_table_upgrades import build, in_months, record
-from test_tables import machine_of, steps
+from test_tables import machine_of, put, steps
 
 KEY = keys.encode([7])
 ROLLBACK = 1
@@ -154,6 +156,42 @@ class Conversion(PluginTest):
             self.assertRaisesRegex(Refused, r"row.id depends on a random value of users\[7\]", upgrade, copy)
         new = upgrade(lambda users: {"n": users[7].n, "id": random.choice([0.0, 1.0])})
         self.assertEqual(new.state.orders[19].n, 5)
+
+    def test_a_copy_that_the_check_cannot_see_matches_the_stored_random_value(self):
+        def shop(version):
+            # Only the first lookup is copied, so the repeated conversions agree with it.
+            first = cache(lambda: machine().users[0])
+            orders = table(version=version, migrate=lambda *_: first())
+            users = table(version=version, migrate=lambda *_: uuid4().hex)
+            machine = machine_of({}, orders=(Table[int, str], orders), users=(Table[int, str], users))
+            return machine
+
+        old, ids = put(Harness(shop(1)), dict.fromkeys(range(100), "")), set()
+        old._store.put(b"orders", KEY, 1, b'""')
+        for _ in range(2):
+            new = upgraded(old, shop(2))
+            self.assertEqual(new.state.orders[7], new.state.users[0])
+            ids.update(new.state.users.values())
+        self.assertEqual(len(ids), 200)
+
+    def test_a_table_counts_as_reading_itself_if_the_restore_has_copied_the_state_to_a_variable(self):
+        module = ModuleType(__name__)
+        self.enterContext(patch("coracle.storage.variables.own_modules", lambda: [module]))
+        old = put(Harness(machine_of(users=(Table[int, int], table()), fee=(int, 3))), {7: 0})
+        for keep, expected in [
+            (lambda fee: setattr(module, "fee", fee), {b"users"}),
+            (lambda fee: module.rates.update(fee=fee), {b"users"}),
+            (lambda fee: setattr(module.settings, "fee", fee), {b"users"}),
+            (lambda fee: None, set()),
+        ]:
+            vars(module).update(fee=0, rates={}, settings=record(("fee", int))(0))
+            type(module.settings).__module__ = __name__
+            options = {"migrate": lambda state, keep=keep: keep(state.pop("fee"))}
+            new = machine_of(options, users=(Table[int, int], table(version=2, migrate=lambda *_: module.fee)))
+            database = upgraded(old, new)._database
+            with patch.object(database.store, "count") as count:
+                database.run_conversion(database.rows["users"], KEY, lambda: [b""])
+            self.assertEqual({call.args[0] for call in count.mock_calls}, expected)
 
     def test_a_conversion_reports_the_fields_of_the_state_that_it_reads(self):
         users = Table[int, int], table(version=2, migrate=lambda *_: node.plugin.state.fee)

@@ -19,7 +19,7 @@ from typing import (
     overload,
 )
 
-from . import enums, functions, host, layouts, library, names
+from . import enums, functions, host, layouts, library, names, string_kinds
 from .base import Form
 from .catalog import catalog
 from .dispatch import Dispatcher
@@ -42,7 +42,7 @@ Migrate = Callable[[dict[str, Any]], dict[str, Any] | None]
 NO_FIRST_VALUE = "the field needs an initial value"
 NO_INTERFACE = (
     "the build did not detect the methods: write `@command` and `@query` without aliases, in a module of the "
-    "project, and build with a `coracle` that supports methods"
+    "project, give each package an `__init__.py`, and build with a `coracle` that supports methods"
 )
 NO_STORE = (
     "the build did not detect the tables: write `Table[...] = table(...)` or `dropped_tables=` without aliases, "
@@ -122,6 +122,7 @@ class Definition:
         inherited = [each.name for each in fields(self.cls) if each.default is each.default_factory is MISSING]
         self.flaws += [Fault(cls, name, NO_FIRST_VALUE) for name in inherited]
         self.is_automatic = not (hasattr(cls, "snapshot") and hasattr(cls, "restore"))
+        self.has_restore_code = bool(migrate) or hasattr(cls, "restore")
         if not hasattr(cls, "snapshot"):
             self.cls.snapshot = snapshot
         if not hasattr(cls, "restore"):
@@ -147,7 +148,7 @@ class Definition:
             return None
         from .storage.database import Database
 
-        return Database(self.cls, self.shapes, self.dropped, store)
+        return Database(self.cls, self.shapes, self.dropped, store, self.has_restore_code)
 
     def give_first_values(self, cls: Any) -> None:
         """Checks the initial values of the fields, and gives each instance its own copy of the mutable values."""
@@ -212,10 +213,10 @@ class Definition:
         if self.is_automatic:
             faults += self.unsavable(getattr(state, "fields", {}), faults)
         if not faults:
-            self.record_enums()
+            self.record_types()
         return faults
 
-    def record_enums(self) -> None:
+    def record_types(self) -> None:
         """Includes method parameters, because pending timers, callbacks and messages also outlive a build."""
         if self.cls.snapshot is not snapshot:
             return
@@ -227,6 +228,9 @@ class Definition:
                     # An untyped parameter receives plain JSON, and never an enum member.
                     forms += [form for form in method.parameters.values() if form is not catalog.any]
             enums.of_machine[self.cls] = enums.numbers_in(forms)
+            # A table may take over the entries of a saved map.
+            tables = [((f".{shape.name}",), shape.as_map) for shape in self.shapes] if self.has_store else []
+            string_kinds.of_machine[self.cls] = string_kinds.kinds_in([((), forms[0]), *tables])
 
     def survey(self) -> None:
         """Registers the project's classes and functions by name. All instances of a build must know the same names."""
@@ -261,7 +265,7 @@ class Definition:
             with suppress(ValueError):
                 catalog.of_class(cls)
         # An untyped field can hold the classes that were just added.
-        self.record_enums()
+        self.record_types()
         if host.environment is not None:
             library.take_along()
             if self.has_store:

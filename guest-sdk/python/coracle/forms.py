@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, BinaryIO
 
-from . import enums
+from . import enums, string_kinds
 from .catalog import catalog
 from .host import running
 from .messages import decoder_of, dumps, encode
@@ -25,18 +25,28 @@ def from_json(kind: Any, json: Any) -> Any:
     return OwnRestore.running.from_json(made, json) if OwnRestore.running else made.take(json)
 
 
-def snapshot(state: Any, file: BinaryIO) -> None:
+def export(state: Any, file: BinaryIO) -> None:
+    """Writes the snapshot from which another build restores the machine."""
+    if type(state).snapshot is snapshot:
+        snapshot(state, file, string_kinds.marks(type(state)))
+    else:
+        state.snapshot(file)
+
+
+def snapshot(state: Any, file: BinaryIO, marks: bytes = b"") -> None:
     for piece in packed(catalog.of_type(type(state)), state):
         file.write(piece)
+    file.write(marks)
     if numbers := enums.of_machine.get(type(state)):
         file.write(enums.trailer(numbers))
 
 
 def restore(cls: type, file: BinaryIO, migrate: Callable[[Any], Any] | None = None) -> Any:
     made = catalog.of_type(cls)
-    pieces = iter(lambda: file.read(BLOCK_BYTES), b"")
+    strings = string_kinds.Check(cls)
+    pieces = strings.watch(iter(lambda: file.read(BLOCK_BYTES), b""))
     saved = read_state(enums.checked(pieces, enums.of_machine.get(cls, {})))
-    if migrate:
+    if migrate := strings.guarded(migrate):
         saved = migrated(saved, migrate)
     return load(made, running.database.move_maps(saved) if running.database else saved)
 

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from . import host
 from .base import Form, StateError
 from .collector import Collector, counts_the_heap
+from .forms import export
 from .library import why_missing
 from .messages import decoder_of, encode
 from .scalars import BYTES
@@ -116,7 +117,7 @@ class Plugin:
     @refusing(Refused, ValueError)
     def snapshot(self, sink):
         with BufferedWriter(Sink(sink), PIECE) as file:
-            self.state.snapshot(file)
+            export(self.state, file)
 
     @refusing(Refused, ValueError)
     def restore(self, source):

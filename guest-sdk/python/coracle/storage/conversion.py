@@ -34,7 +34,9 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
         raise Refused(str(error)) from error
 
 
-def answer_request(tables: dict[str, Rows], request: bytes, run: Callable[[Conversion], list[bytes]]) -> bytes:
+def answer_request(
+    tables: dict[str, Rows], request: bytes, run: Callable[[Rows, bytes, Conversion], list[bytes]]
+) -> bytes:
     """Answers the command `coracle_convert` of docs/reference/contract-tables.md."""
     fields, end = [], HEADER.size
     for _ in range(3):
@@ -50,5 +52,5 @@ def answer_request(tables: dict[str, Rows], request: bytes, run: Callable[[Conve
     if reason := tables[name].renumbered:
         raise Refused(reason)
     shape, drops_unknown = tables[name].shape, bool(flags & DROP_UNKNOWN_FIELDS)
-    parts = run(lambda: convert(shape, key, value, version, drops_unknown))
+    parts = run(tables[name], key, lambda: convert(shape, key, value, version, drops_unknown))
     return b"".join([NUMBER.pack(len(part)) + part for part in (key, *parts)])

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from json import loads
+from os import urandom
 from reprlib import repr as short
 from typing import Any, NoReturn, TypeVar
 
@@ -17,7 +18,7 @@ from ..table_fields import databases
 from ..tables import Table
 from .conversion import Conversion, answer_request
 from .declaration import declaration_of
-from .draws import Draws
+from .draws import SEED_BYTES, Draws
 from .held import Kept
 from .lookups import Lookups, convert_checked
 from .rows import Rows
@@ -25,6 +26,7 @@ from .shapes import Shape
 from .state_reads import StateReads
 from .store import NUMBER, Store
 from .transaction import Transaction
+from .variables import have_changed, variables
 
 T = TypeVar("T")
 
@@ -38,9 +40,14 @@ def refuse(table: str, reason: str) -> NoReturn:
 
 
 class Database(Transaction):
-    def __init__(self, cls: type, shapes: list[Shape], dropped: Sequence[str], store: Store) -> None:
+    def __init__(
+        self, cls: type, shapes: list[Shape], dropped: Sequence[str], store: Store, has_restore_code: bool
+    ) -> None:
         super().__init__(store)
-        self.cls, self.dropped = cls, dropped
+        self.cls, self.dropped, self.has_restore_code = cls, dropped, has_restore_code
+        # True if the author's `restore` or `migrate` has changed a variable outside the state.
+        self.has_copied_state = False
+        self.seed = urandom(SEED_BYTES)
         self.rows = {shape.name: Rows(self, shape) for shape in shapes}
         self.tables: dict[str, Table[Any, Any]] = {name: Table(rows) for name, rows in self.rows.items()}
         self.state: object = None
@@ -60,7 +67,12 @@ class Database(Transaction):
         finally:
             running.effects = effects
 
-    def run_conversion(self, conversion: Conversion) -> list[bytes]:
+    def run_conversion(self, rows: Rows, key: bytes, conversion: Conversion) -> list[bytes]:
+        if self.has_copied_state and rows.is_rewritten():
+            # A conversion may read the copy unnoticed. The host converts a table that reads itself at the end of the
+            # upgrade, from the final state.
+            self.store.count(rows.shape.table)
+
         def run_with(lookups: Lookups, draws: Draws) -> list[bytes]:
             self.lookups, self.draws = lookups, draws
             try:
@@ -68,7 +80,7 @@ class Database(Transaction):
             finally:
                 self.lookups = self.draws = None
 
-        return convert_checked(run_with)
+        return convert_checked(run_with, Draws(self.seed, rows.shape.table, key))
 
     def open(self, make: Callable[[], object]) -> Any:
         """Loads the catalog, and then calls `make` to create or restore the state."""
@@ -85,7 +97,11 @@ class Database(Transaction):
         if self.can_read_pages:
             for rows in self.rows.values():
                 rows.for_queries.prepare()
+        # All instances that one log entry restores draw the same seed.
+        self.seed = urandom(SEED_BYTES)
+        before = variables() if self.has_restore_code and any(map(Rows.is_rewritten, self.rows.values())) else None
         self.run(begin, may_write=True)
+        self.has_copied_state = before is not None and have_changed(before, self.state)
         databases[id(self.state)] = self
         return self.state
 

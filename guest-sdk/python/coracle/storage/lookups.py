@@ -1,7 +1,7 @@
 """Refuses a conversion that copies a random value from another unconverted row.
 
 A row that a migration looks up is converted for that call only. The upgrade converts the row again in order to store
-it, with other random numbers, so the copy would match nothing.
+it, and gets the same numbers only within one log entry and from the generators that `Draws` controls.
 """
 
 from collections.abc import Callable
@@ -20,12 +20,11 @@ CONFIRMATIONS = 32
 BIASES = (0, 255)
 
 
-def convert_checked(convert: Callable[[Lookups, Draws], list[bytes]]) -> list[bytes]:
+def convert_checked(convert: Callable[[Lookups, Draws], list[bytes]], draws: Draws) -> list[bytes]:
     """Converts a row, and raises `Refused` if the result depends on the random values of other rows.
 
     `convert` uses the rows in its first argument, and adds the other rows that it looks up.
     """
-    draws = Draws()
 
     def run(lookups: Lookups, bias: int | None = None) -> list[bytes]:
         return draws.run(lambda: convert(lookups, draws), bias)
@@ -34,6 +33,7 @@ def convert_checked(convert: Callable[[Lookups, Draws], list[bytes]]) -> list[by
     result = run(first)
     if not first:
         return result
+    draws.varies = True
     for bias in (None, *BIASES) if draws.has_lookup_drawn else (None,):
         second: Lookups = {}
         try:

@@ -46,6 +46,10 @@ class Rows:
         indexes = self.shape.indexes.values()
         self.unbuilt = {index: UnbuiltIndex(self, index) for index in indexes if index.name in filling}
 
+    def is_rewritten(self) -> bool:
+        """True if an upgrade is converting the rows to another layout."""
+        return len(self.versions) > 1
+
     def reader(self) -> "Rows | QueryRows":
         return self.for_queries if self.database.is_untracked else self
 
@@ -65,7 +69,7 @@ class Rows:
         drops_unknown = layout != self.layout and version == self.shape.version
         try:
             if draws := self.database.draws:
-                return draws.look_up(lambda: self.shape.decode(value, version, drops_unknown))
+                return draws.look_up(self.shape.table, key, lambda: self.shape.decode(value, version, drops_unknown))
             return self.shape.decode(value, version, drops_unknown)
         except Unreadable as error:
             raise Unreadable(f"{self.title(key)} cannot be read ({error})") from error.__cause__

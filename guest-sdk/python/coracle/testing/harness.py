@@ -16,6 +16,7 @@ from ..catalog import catalog
 from ..definition import Definition, definitions
 from ..dispatch import unknown
 from ..faults import Faults
+from ..forms import export
 from ..host import running
 from ..messages import result_json, to_json
 from ..methods import CANCEL, EMIT, LAST, Wait, nanoseconds
@@ -371,7 +372,7 @@ def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
     new._check_upgrade()
     try:
         with harness._hosted(None):
-            harness.state.snapshot(file)
+            export(harness.state, file)
         with new._hosted(None):
             new.state = new._create_state(partial(new._definition.cls.restore, BytesIO(file.getvalue())))
     except ValueError as wrong:

@@ -74,7 +74,7 @@ def convert_table(database: Database, rows: Rows, target: MemoryStore) -> None:
     for key, layout, stored in scanned(rows.store, shape.table, Span()):
         call = partial(convert, shape, key, stored, rows.versions[layout])
         try:
-            value, *entries = database.run_conversion(call)
+            value, *entries = database.run_conversion(rows, key, call)
         except Refused as error:
             remedy = f"fix the type or the migration, or {MIGRATE}"
             refuse(shape.name, f"{rows.title(key)} cannot be read ({error}): {remedy}")
