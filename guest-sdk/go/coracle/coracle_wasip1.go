@@ -72,6 +72,7 @@ func snapshot(to sink) *[4]uint32 {
 		for _, chunk := range chunks {
 			to.Write(chunk)
 		}
+		to.Write(kept.stringMarks())
 	}
 	return result(err)
 }

@@ -77,7 +77,11 @@ func (i *instance) load(saved []byte) error {
 
 func (i *instance) Snapshot(world native.World) ([]byte, error) {
 	defer i.enter(world)()
-	return i.save()
+	saved, err := i.save()
+	if i.kept != nil {
+		saved = append(saved, i.kept.stringMarks()...)
+	}
+	return saved, err
 }
 
 func (i *instance) save() ([]byte, error) {

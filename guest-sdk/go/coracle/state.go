@@ -166,6 +166,9 @@ func (k *keeper) load(saved []byte) error {
 		fmt.Println("WARN the state is restored without UnmarshalJSON, which would not restore it exactly; " +
 			"use a Migrate method for migrations")
 	}
+	if err := k.checkStrings(saved); err != nil {
+		return err
+	}
 	return k.read(saved)
 }
 

@@ -88,6 +88,7 @@ pub(crate) const GO: Language = Language {
         "coracle/table_schema.go" = "go/coracle/table_schema.go"
         "coracle/native_row_types.go" = "go/coracle/native_row_types.go"
         "coracle/native_tables.go" = "go/coracle/native_tables.go"
+        "coracle/string_kinds.go" = "go/coracle/string_kinds.go"
         "coracle/internal/native/retained.go" = "go/coracle/internal/native/retained.go"
         "coracle/internal/native/store.go" = "go/coracle/internal/native/store.go"
         "coracle/time.go" = "go/coracle/time.go"

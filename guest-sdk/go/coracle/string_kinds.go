@@ -1,0 +1,91 @@
+package coracle
+
+// Records which strings of a snapshot are text and which are the base64 of bytes, because their JSON is the same. The
+// record is trailing whitespace (docs/reference/state-form.md), because released SDKs reject other additions.
+
+import (
+	"bytes"
+	"hash/crc32"
+	"slices"
+	"strings"
+)
+
+// maxExaminedTypes limits the search for strings, which begins with the outermost types.
+const maxExaminedTypes = 4096
+
+// A stringPlace is a path in the state, such as ".users[].key", at which JSON has a string.
+type stringPlace struct {
+	path    string
+	isBytes bool
+}
+
+func (s stringPlace) kind() string {
+	if s.isBytes {
+		return "bytes"
+	}
+	return "text"
+}
+
+func (s stringPlace) appendMark(out []byte) []byte {
+	checksum := crc32.ChecksumIEEE([]byte(s.kind() + " " + s.path))
+	for bit := 31; bit >= 0; bit-- {
+		out = append(out, " \t"[checksum>>bit&1])
+	}
+	return append(out, '\r')
+}
+
+// stringPlaces skips the types that decode themselves, because such a type may convert its earlier form.
+func stringPlaces(root *plan) (places []stringPlace) {
+	type part struct {
+		path  string
+		plan  *plan
+		outer []*plan
+	}
+	parts := []part{{"", root, nil}}
+	for at := 0; at < min(len(parts), maxExaminedTypes); at++ {
+		path, p, outer := parts[at].path, parts[at].plan, parts[at].outer
+		add := func(step string, inner *plan) {
+			if !slices.Contains(outer, inner) {
+				parts = append(parts, part{path + step, inner, append(slices.Clip(outer), p)})
+			}
+		}
+		switch {
+		case p.paired || p.readsOnly:
+		case p.isBytes || p.kind == kindString || p.kind == kindInterface:
+			places = append(places, stringPlace{path, p.isBytes})
+		case p.kind == kindPointer:
+			add("", p.elem)
+		case p.kind == kindSlice || p.kind == kindArray || p.kind == kindMap:
+			add("[]", p.elem)
+		case p.kind == kindStruct:
+			for _, f := range p.all {
+				if f.role != excluded && !f.isStored {
+					add("."+f.name, f.plan)
+				}
+			}
+		}
+	}
+	return places
+}
+
+// stringMarks returns the end of the snapshot from which another build restores the machine.
+func (k *keeper) stringMarks() (marks []byte) {
+	for _, place := range stringPlaces(k.plan) {
+		marks = place.appendMark(marks)
+	}
+	return marks
+}
+
+// checkStrings refuses a snapshot whose marks contradict the types of this build.
+func (k *keeper) checkStrings(saved []byte) error {
+	marks := saved[len(bytes.TrimRight(saved, " \t\r")):]
+	for _, place := range stringPlaces(k.plan) {
+		former := stringPlace{place.path, !place.isBytes}
+		if bytes.Contains(marks, former.appendMark(nil)) && !bytes.Contains(marks, place.appendMark(nil)) {
+			return faultf("%s was saved as %s, but would now be read as %s; restore its type, or give the field "+
+				"another name in JSON and let a method Migrate take the old field",
+				strings.TrimPrefix(place.path, "."), former.kind(), place.kind())
+		}
+	}
+	return nil
+}
