@@ -116,6 +116,8 @@ type service struct {
 	faults []string
 	// tables is nil if the machine has no tables.
 	tables tableSet
+	// hasRunMigrate is true if a Migrate method of the state has run, and hasTakenField if it has taken a saved field.
+	hasRunMigrate, hasTakenField bool
 }
 
 // served is the machine registered by Serve. It is nil if main calls Run instead.

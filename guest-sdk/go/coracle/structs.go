@@ -50,6 +50,9 @@ func (old *Old) Take(name string, into any) bool {
 	cause := r.attempt(p, address, func() { r.readFrom(old.left[at].text, func() { r.value(p, address) }) })
 	if old.left[at].cause = cause; cause == nil {
 		old.left = slices.Delete(old.left, at, at+1)
+		if served != nil && !r.state.isRow {
+			served.hasTakenField = true
+		}
 	}
 	return cause == nil
 }
@@ -242,6 +245,9 @@ func (r *reader) missing(f *field, at unsafe.Pointer) {
 }
 
 func (r *reader) migrate(old *Old, at unsafe.Pointer) {
+	if served != nil && !r.state.isRow {
+		served.hasRunMigrate = true
+	}
 	if err := old.plan.receiver(at).(migrator).Migrate(old); err != nil {
 		r.fail("Migrate of %s: %v", old.plan.name, err)
 	} else if len(old.left) > 0 && r.err == nil {

@@ -5,6 +5,7 @@ package coracle
 import (
 	"bytes"
 	"encoding/binary"
+	"io"
 	"reflect"
 	"slices"
 )
@@ -50,6 +51,21 @@ func parseConversion(request packed) (table string, c conversion, isValid bool) 
 	return string(parts[0]), c, len(request) == 0
 }
 
+// hiddenInputs returns what a row's Migrate method counts as reading, because Go cannot intercept the read of a
+// variable. Code that runs during a restore may have copied any part of the state to a package-level variable.
+func hiddenInputs(table string) []string {
+	_, hasOwnForm := state.(interface{ Restore(io.Reader) error })
+	switch {
+	case served.hasTakenField:
+		// A change to that field need not show in the new state. The host converts a table that reads itself at the end
+		// of the upgrade, from the final state.
+		return []string{table}
+	case served.hasRunMigrate || hasOwnForm || isMachineGlobal():
+		return []string{stateTable}
+	}
+	return nil
+}
+
 // convert appends the result of a conversion, or the reason for its failure.
 func (db *database) convert(list, request []byte) (_ []byte, status byte) {
 	name, c, isValid := parseConversion(request)
@@ -59,8 +75,8 @@ func (db *database) convert(list, request []byte) (_ []byte, status byte) {
 	}
 	if c.version < db.tables[at].version && !db.hasMigrated {
 		db.hasMigrated = true
-		if isMachineGlobal() {
-			hostStore.Count(stateTable)
+		for _, input := range hiddenInputs(name) {
+			hostStore.Count(input)
 		}
 	}
 	row, failure := db.tables[at].convert(c)
