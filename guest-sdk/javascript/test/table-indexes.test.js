@@ -5,6 +5,23 @@ import { test } from "node:test";
 import { Integer, Table, nullable } from "../coracle.js";
 import { tabled } from "./tabled.js";
 
+test("a declared field that is not enumerable is refused", () => {
+  const hidden = (row) => Object.defineProperty(row, "mail", { value: "a", enumerable: false });
+  for (const [Row, row] of [
+    [{ mail: String }, {}],
+    [{ "mail?": String }, {}],
+    [{ "mail?": String, "note?": String }, { note: undefined }],
+  ]) {
+    const it = tabled(() => ({ t: new Table(Integer, Row, { indexes: ["mail"] }) }));
+    assert.throws(() => it.change(({ t }) => void t.set(1, hidden(row))), /mail.*not enumerable/s);
+    it.change(({ t }) => void t.set(1, { mail: "a" }));
+    assert.throws(() => it.change(({ t }) => void hidden(t.get(1))), /mail.*not enumerable/s);
+  }
+  const it = tabled(() => ({ t: new Table(Integer, { n: Integer }) }));
+  it.change(({ t }) => void t.set(1, hidden({ n: 1 })));
+  assert.deepEqual(it.look(({ t }) => t.get(1)), { n: 1 });
+});
+
 test("an index orders bytes by their values", () => {
   const ascending = [[], [0], [0, 1], [0xd0], [0xff]].map((bytes) => Uint8Array.from(bytes));
   const it = tabled(() => ({ t: new Table(Integer, { at: nullable(Uint8Array) }, { unique: ["at"] }) }));

@@ -42,7 +42,7 @@ function membersJoiner(declared) {
     const members = [];
     for (let at = 0; at < names.length; at++) {
       const field = fields.get(names[at]);
-      if (!field) return undefined;
+      if (!field || texts[field.position] === undefined) return undefined;
       members.push(field.key + texts[field.position]);
     }
     return `{${members.join()}}`;

@@ -9,6 +9,8 @@ import { Integer } from "../types.js";
 /** The maximum depth to check. A deeper value may be cyclic, and is left to save.js. */
 const MAX_PLAIN_DEPTH = 32;
 
+const isEnumerable = Object.prototype.propertyIsEnumerable;
+
 /**
  * Returns whether a value matches its type and survives a JSON round trip.
  * @type {(value: any, type: Type | undefined, depth: number) => boolean}
@@ -25,6 +27,10 @@ export function isJson(value, type, depth) {
     return Object.keys(value).length === value.length;
   }
   if (!isPlain(value)) return false;
+  for (const name of type?.fields?.keys() ?? []) {
+    // JSON omits a field that is not enumerable, although the type check and the indexes see it.
+    if (!isEnumerable.call(value, name) && value[name] !== undefined && Object.hasOwn(value, name)) return false;
+  }
   for (const name in value) {
     // A name that starts with "~" may need escaping, to distinguish it from a type tag such as "~#int".
     if (name[0] === "~") return false;
