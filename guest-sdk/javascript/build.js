@@ -8,7 +8,7 @@ import { build } from "esbuild";
 import { OTHER_KIND } from "./coracle/kind.js";
 import { explained } from "./coracle/lacks.js";
 import { localeWarning } from "./coracle/locale-warning.js";
-import { announced, docsOf, revealed, withClassNames, withoutAsyncCycles } from "./coracle/rewrite.js";
+import { announced, docsOf, revealed, variablesReader, withClassNames, withoutAsyncCycles } from "./coracle/rewrite.js";
 
 const [contract, output] = process.argv.slice(2);
 
@@ -104,7 +104,8 @@ async function bundle(hasMethods, source, hasTables = false) {
   const isAuthors = (line) => lines.has(line);
   const originalName = (line, column) => sourceMap.findEntry(line, column).name;
   const rewritten = withoutAsyncCycles(withClassNames(revealed(code, isAuthors), isAuthors, originalName));
-  return `${rewritten}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;
+  const reader = hasTables ? variablesReader(code, isAuthors) : "";
+  return `${rewritten}${reader}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;
 }
 
 /** What the host gives stays an import, and only if it is used: who imports `caller` gets commands one by one. */

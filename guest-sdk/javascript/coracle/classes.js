@@ -16,6 +16,9 @@ const revealed = new Map();
 /** @type {WeakMap<object, string>} The names of top-level objects such as `const Job = { id: Integer }`. */
 export const titles = new WeakMap();
 
+/** @type {(() => unknown[])[]} Functions that return the current values of the author's top-level variables. */
+export const authorsVariables = [];
+
 /** The runtime support for the code that rewrite.js injects. */
 const build = {
   /** While true, the constructors and field initializers of instrumented classes do nothing. */
@@ -29,6 +32,11 @@ const build = {
         titles.set(/** @type {object} */ (value), name);
       }
     }
+  },
+
+  /** @param {() => unknown[]} read */
+  variables(read) {
+    authorsVariables.push(read);
   },
 
   /** @param {Function} Class @param {Record<string, Accessor>} privates */

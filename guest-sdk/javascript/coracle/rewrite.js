@@ -122,6 +122,17 @@ export function withClassNames(bundle, isAuthors, originalName) {
   return lines.join("\n");
 }
 
+/**
+ * Returns a statement that lets the SDK read the author's top-level variables, each of which esbuild prints as a `var`.
+ * @param {string} bundle
+ * @param {(line: number) => boolean} isAuthors
+ */
+export function variablesReader(bundle, isAuthors) {
+  const lines = bundle.split("\n").filter((_, index) => isAuthors(index + 1));
+  const names = lines.flatMap((text) => /^var ([^\s,;{[]+)/.exec(text)?.[1] ?? []);
+  return `coracleBuild.variables(() => [${names.join(", ")}]);`;
+}
+
 /** Patches esbuild's `async` helper so that calls create no reference cycles. @param {string} bundle */
 export function withoutAsyncCycles(bundle) {
   const header = "var __async = (__this, __arguments, generator) => {";

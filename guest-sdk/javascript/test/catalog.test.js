@@ -233,6 +233,30 @@ test("a migration cannot copy a random value that the same upgrade generates", (
   assert.equal(next.look(({ t }) => t.get(19).n), 7);
 });
 
+test("a copy that the check cannot see matches the stored random value", () => {
+  const shop = (version) => (machine) => {
+    // Only the first lookup is copied, so the repeated conversions agree with it.
+    let copy;
+    return {
+      t: new Table(Integer, String, { version, migrate: () => (copy ??= machine.users.get(0)) }),
+      users: new Table(Integer, String, { version, migrate: () => `${crypto.randomUUID()} ${Math.random()}` }),
+    };
+  };
+  const old = tabled(shop(1));
+  old.change(({ t, users }) => {
+    t.set(0, "");
+    for (let key = 0; key < 100; key++) users.set(key, "");
+  });
+  const ids = [old, old].flatMap(({ upgrade }) =>
+    upgrade(shop(2)).look(({ t, users }) => {
+      assert.equal(t.get(0), users.get(0));
+      return [...users.values()];
+    }),
+  );
+  assert.equal(new Set(ids.flatMap((id) => id.split(" "))).size, 400);
+  assert.match(ids[0], /^\w{8}-\w{4}-4\w{3}-[89ab]\w{3}-\w{12} /);
+});
+
 test("a migration reads another table's index that is being built", () => {
   const shop = (version) => (machine) => ({
     t: new Table(Integer, N, {

@@ -3,7 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Integer, MapOf, Table, tuple } from "../coracle.js";
+import { load } from "../coracle/load.js";
+import { variablesReader } from "../coracle/rewrite.js";
 import { Tables } from "../coracle/tables/tables.js";
+import { startTables } from "../coracle/testing/catalog.js";
 import { MemoryStore } from "../coracle/testing/store.js";
 import { begun, built, classesOf } from "./native.js";
 import { wired } from "./tabled.js";
@@ -59,6 +62,34 @@ test("a conversion reports the fields of the state that it reads", () => {
   reported.length = 0;
   assert.deepEqual(fire(Buffer.from(command("\0", "{}"), "latin1"), "latin1")[0], converted('{"n":3}'));
   assert.deepEqual(reported, [".state.fee", ".state.later"]);
+});
+
+test("a table counts as reading itself if the restore has copied the state to a variable", () => {
+  const source = "var fee;\nvar rates = new Map();\nvar cache = {};\nvar shop;\nvar sdk = 1;\n";
+  const reader = variablesReader(source, (line) => line < 5);
+  for (const [statement, isCopy] of [
+    ["fee = value", true],
+    ['rates.set("a", value)', true],
+    ["cache.fee = value", true],
+    ["shop = machine", false],
+    ["sdk = value", false],
+  ]) {
+    const keep = new Function(`${source}${reader} return (value, machine) => void (${statement});`)();
+    const machineOf = (version) =>
+      class {
+        static formerFields = { fee: keep };
+        t = new Table(Boolean, N, { version, migrate: (row) => row });
+      };
+    const [store, counted] = [new MemoryStore(), []];
+    const [old, tables] = [new Tables(store), new Tables(store)];
+    startTables(old, store, begun(machineOf(1)));
+    old.all[0].host.put(KEY, old.all[0].layout, Buffer.from('{"n":1}'));
+    const root = begun(machineOf(2));
+    startTables(tables, store, root, () => load(root, '{"fee":3}'));
+    store.count = (name) => BigInt(counted.push(Buffer.from(name).toString()));
+    tables.convert(tables.all[0], KEY, 1, Buffer.from('{"n":1}'), false);
+    assert.deepEqual(counted, isCopy ? ["t"] : [], statement);
+  }
 });
 
 test("only a rollback drops unknown fields, at any depth", () => {

@@ -1,12 +1,12 @@
 // Refuses a conversion that copies a random value from another unconverted row.
 //
 // A row that a migration looks up is converted for that call only. The upgrade converts the row again in order to
-// store it, with other random numbers, so the copy would match nothing.
+// store it, and gets the same numbers only within one log entry and from the generators that `Draws` controls.
 
 import { toText } from "../bytes.js";
-import { Draws } from "./draws.js";
 import { shownKey } from "./keys.js";
 
+/** @import { Draws } from "./draws.js" */
 /** @typedef {Map<string, { table: string, key: string, text: string }>} Lookups The rows that a call has converted. */
 
 /** How often both results must repeat. A migration's own random value does that with a probability of at most 2^-64. */
@@ -18,17 +18,17 @@ const BIASES = [0, 255];
 /**
  * Converts a row, and throws if the result depends on the random values of other rows.
  * @template {{ value: Uint8Array }} T
- * @param {(lookups: Lookups, draws: Draws) => T} convert Uses the rows in `lookups`, and adds the other rows that it
- *   looks up.
+ * @param {Draws} draws
+ * @param {(lookups: Lookups) => T} convert Uses the rows in `lookups`, and adds the other rows that it looks up.
  */
-export function convertChecked(convert) {
-  const draws = new Draws();
+export function convertChecked(draws, convert) {
   /** @type {(lookups: Lookups, bias?: number) => T} */
-  const run = (lookups, bias) => draws.run(() => convert(lookups, draws), bias);
+  const run = (lookups, bias) => draws.run(() => convert(lookups), bias);
   /** @type {Lookups} */
   const first = new Map();
   const result = run(first);
   if (first.size === 0) return result;
+  draws.varies = true;
   for (const bias of [undefined, ...(draws.hasLookupDrawn ? BIASES : [])]) {
     /** @type {Lookups} */
     const second = new Map();

@@ -68,6 +68,11 @@ export class Rows {
     this.uniqueIndexes = this.indexes.filter((index) => index.unique);
   }
 
+  /** Returns whether an upgrade is converting the rows to another layout. */
+  isRewritten() {
+    return Object.keys(this.layouts).length > 1;
+  }
+
   count() {
     return this.host.count();
   }
@@ -162,7 +167,7 @@ export class Rows {
       const known = lookups?.get(`${this.name} ${key}`);
       if (known) return this.#decode(key, this.version, toBytes(known.text), false);
       const decode = () => this.#decode(key, this.layouts[layout].version, value, false);
-      const decoded = this.store.call?.draws?.lookUp(decode) ?? decode();
+      const decoded = this.store.call?.draws?.lookUp(`${this.name} ${key}`, decode) ?? decode();
       lookups?.set(`${this.name} ${key}`, { table: this.name, key, text: decoded.text });
       return decoded;
     } catch (cause) {

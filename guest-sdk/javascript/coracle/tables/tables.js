@@ -6,12 +6,14 @@ import { StateError } from "../places.js";
 import { Integer, MAP, valueOf } from "../types.js";
 import { declarationOf, readLayouts } from "./catalog.js";
 import { declaredTables, fieldsOf, fieldsWithoutSettings } from "./declared.js";
+import { Draws } from "./draws.js";
 import { TableRefusal } from "./keys.js";
 import { convertChecked } from "./lookups.js";
 import { messageOf } from "./rows.js";
 import { StateReads } from "./state-reads.js";
 import { Packed, Store, sized } from "./store.js";
 import { typed } from "./values.js";
+import { hasRestoreCode, haveChanged, variablesOf } from "./variables.js";
 import { unwatchAll } from "./watches.js";
 
 /** @import { Classes, Root } from "../classes.js" */
@@ -38,6 +40,10 @@ export class Tables {
   #stateReads;
   /** @type {Root | undefined} */
   #root;
+  /** True if the author's code has changed a variable outside the state during the restore. */
+  #hasCopiedState = false;
+  /** The seed of conversions. All instances that one log entry restores draw the same seed. */
+  #seed = new Uint32Array(4);
 
   /** @param {Imports} imports */
   constructor(imports) {
@@ -69,7 +75,10 @@ export class Tables {
     this.all.forEach(readLayouts);
     this.begin(true);
     this.#maps = [];
+    crypto.getRandomValues(this.#seed);
+    const before = this.all.some((rows) => rows.isRewritten()) && hasRestoreCode(root) && variablesOf(root);
     load?.();
+    this.#hasCopiedState = before && haveChanged(before, root);
     for (const [rows, map] of this.#maps) this.#move(rows, map);
     this.#maps = undefined;
     this.commit();
@@ -83,7 +92,11 @@ export class Tables {
    * @param {boolean} dropsUnknown
    */
   convert(rows, key, version, value, dropsUnknown) {
-    return convertChecked((lookups, draws) => {
+    // A conversion may read a copy unnoticed. The host converts a table that reads itself at the end of the upgrade,
+    // from the final state.
+    if (this.#hasCopiedState && rows.isRewritten()) rows.count();
+    const draws = new Draws(this.#seed, `${rows.name} ${key}`);
+    return convertChecked(draws, (lookups) => {
       this.store.call = { canWrite: false, tracksRows: true, lookups, draws };
       try {
         const converted = rows.convert(key, version, value, dropsUnknown);

@@ -107,6 +107,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/tables/tables.js" = "javascript/coracle/tables/tables.js"
         "coracle/tables/unbuilt.js" = "javascript/coracle/tables/unbuilt.js"
         "coracle/tables/values.js" = "javascript/coracle/tables/values.js"
+        "coracle/tables/variables.js" = "javascript/coracle/tables/variables.js"
         "coracle/tables/watches.js" = "javascript/coracle/tables/watches.js"
         "coracle/testing.js" = "javascript/coracle/testing.js"
         "coracle/testing.d.ts" = "javascript/coracle/testing.d.ts"
