@@ -4,6 +4,7 @@ package coracle
 
 import (
 	"cmp"
+	"encoding/json"
 	"reflect"
 	"slices"
 )
@@ -29,6 +30,7 @@ func (t *table) open() *fault {
 		Layouts map[uint32]struct {
 			AllowUnknownFields
 			Version int
+			Type    json.RawMessage
 		}
 		Indexes map[string]struct {
 			AllowUnknownFields
@@ -46,6 +48,7 @@ func (t *table) open() *fault {
 	t.layout, t.versions = *entry.Current, map[uint32]int{}
 	for number, layout := range entry.Layouts {
 		t.versions[number] = layout.Version
+		t.reordered = cmp.Or(t.reordered, t.checkKeyOrder(layout.Type))
 	}
 	for _, x := range t.indexes {
 		x.isReady = entry.Indexes[x.name].State == indexReady

@@ -91,6 +91,9 @@ func (db *database) convert(list, request []byte) (_ []byte, status byte) {
 }
 
 func (t *table) convert(c conversion) (row convertedRow, failure *fault) {
+	if t.reordered != nil {
+		return row, t.reordered
+	}
 	storedKeys, key := t.keys, reflect.New(t.key).Elem()
 	if c.flags&hasFormerKey != 0 {
 		storedKeys, _ = storedKeys.former()

@@ -15,13 +15,25 @@ const maxDecimalExponent = 2 * maxKeyBytes
 // parsesDecimals reports whether a type reads its text as a decimal number. A plain text would keep the leading zero of
 // the sample, and a version number would lose both zeros.
 func parsesDecimals(p *plan) bool {
+	return strings.TrimRight(strings.Trim(rewritten(p, "01.05"), `"`), "0") == "1.05"
+}
+
+// parsesCoarseDecimals recognizes a number in a string that has at most one decimal, such as a large integer. A
+// hexadecimal number would accept 1f, and a version number would keep 1.10.
+func parsesCoarseDecimals(p *plan) bool {
+	isSeven := rewritten(p, "007") == `"7"` || rewritten(p, "007.0") == `"7.0"`
+	return isSeven && rewritten(p, "1f") == "" && !strings.Contains(rewritten(p, "1.10"), "1.10")
+}
+
+// rewritten returns the JSON that a type writes after it has read a string, or "" if the type rejects the string.
+func rewritten(p *plan, sample string) string {
 	// The methods of another type may panic on the sample.
 	defer func() { _ = recover() }()
 	at := p.allocate()
-	if readCommand(p, at, []byte(`"01.05"`)) != nil {
-		return false
+	if readCommand(p, at, appendQuoted(nil, sample)) != nil {
+		return ""
 	}
-	return strings.TrimRight(strings.Trim(view(appendValue(nil, p, at)), `"`), "0") == "1.05"
+	return view(appendValue(nil, p, at))
 }
 
 // sortableDecimal returns the stored form of a number, or "" if the text is not a number.

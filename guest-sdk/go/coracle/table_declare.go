@@ -94,6 +94,7 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 		return fmt.Errorf("%s%s could point to a row, and changes through it would be lost; store the key, or a %s by value",
 			owner.name, path, row.name)
 	}
+	warnIfMalformed(t.name, tag)
 	for _, word := range []string{"index", "unique"} {
 		for _, name := range strings.Fields(tag.Get(word)) {
 			if err := t.declareIndex(name, word == "unique"); err != nil {
@@ -109,6 +110,16 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 	db.tables = append(db.tables, t)
 	*t.field = tableID(len(db.tables))
 	return checkState(row).err()
+}
+
+// warnIfMalformed reports a part of a table's tag that reflection silently skips.
+func warnIfMalformed(table string, tag reflect.StructTag) {
+	for _, word := range []string{"index", "unique", "version"} {
+		if _, isValid := tag.Lookup(word); !isValid && strings.Contains(string(tag), word+":") {
+			warnOnce(fmt.Sprintf("the table `%s` ignores `%s`, because its tag is malformed; "+
+				`write the tag as json:"name" %[2]s:"value"`, table, word))
+		}
+	}
 }
 
 // pointerTo returns the path of fields from a type to a pointer to the row type, if such a path exists.

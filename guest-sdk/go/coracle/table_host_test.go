@@ -11,6 +11,7 @@ import (
 	"log"
 	"machine/coracle/internal/native"
 	"math"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -151,6 +152,34 @@ func TestAConversionKeepsTheOrderOfMaps(t *testing.T) {
 		row, failure := menus.convert(conversion{version: version, key: "\x03", value: []byte(stored)})
 		if failure != nil || !strings.Contains(string(row.value), wanted) {
 			t.Errorf("version %d: %s, %v", version, row.value, failure)
+		}
+	}
+}
+
+func TestTagsThatLoseAFieldOrAnIndexCauseWarnings(t *testing.T) {
+	type user struct {
+		Mail     string
+		Password string `json:"-"`
+	}
+	var output strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&output)
+	clear(warned)
+	users := newRowCodec(planFor[user](), nil)
+
+	for _, password := range []string{"", "secret"} {
+		(&table{rowCodec: users}).encode("", unsafe.Pointer(&user{Password: password}))
+		if isLogged := strings.Contains(output.String(), "not store the field Password"); isLogged != (password != "") {
+			t.Errorf("the password %q causes the log %q", password, output.String())
+		}
+	}
+
+	for tag, isMalformed := range map[reflect.StructTag]bool{
+		`json:"users" unique:"Mail"`: false, `json:"users" unique: "Mail"`: true, `json:"users", version:"2"`: true,
+	} {
+		output.Reset()
+		if warnIfMalformed("users", tag); output.Len() > 0 != isMalformed {
+			t.Errorf("the tag %s causes the log %q", tag, output.String())
 		}
 	}
 }

@@ -51,7 +51,7 @@ func indexedFieldOf(f *field, kind string) indexedField {
 		}
 	case p.kind == kindInterface, (kind == "" || kind == "string") && containsTime(p) && !isDate(p):
 		order = byInstant
-	case (p.paired || p.kind == kindHook) && parsesDecimals(p):
+	case (p.paired || p.kind == kindHook) && (parsesDecimals(p) || parsesCoarseDecimals(p)):
 		order = byDecimal
 	}
 	return indexedField{f, p, kind, order}
@@ -61,6 +61,11 @@ func formatOf(p *plan) any { return schemaBuilder{isRow: true}.shape(p)["format"
 
 // encoding identifies the format of the entries. Release 0.3.0 also writes "go" and "go-2".
 func (x *tableIndex) encoding() string {
+	if slices.ContainsFunc(x.fields, func(f indexedField) bool {
+		return f.order == byDecimal && formatOf(f.base) != "decimal" && !parsesDecimals(f.base)
+	}) {
+		return "go-6"
+	}
 	if slices.ContainsFunc(x.fields, func(f indexedField) bool {
 		return f.order == byBytes || f.order == byDecimal && formatOf(f.base) != "decimal"
 	}) {

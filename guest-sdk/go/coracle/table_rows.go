@@ -25,6 +25,8 @@ type table struct {
 	// layout is the catalog's number for the row format of this build. versions maps each layout to its `version` tag.
 	layout   uint32
 	versions map[uint32]int
+	// reordered is the reason to refuse a conversion, if the fields of the key have changed their order.
+	reordered *fault
 
 	workingSet
 }

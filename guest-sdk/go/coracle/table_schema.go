@@ -47,7 +47,38 @@ func (t *table) rowType() record {
 	if len(t.traits.limits) > 0 {
 		shape["x-limits"] = slices.Sorted(slices.Values(t.traits.limits))
 	}
+	if names := t.keyFields(); names != nil {
+		shape["x-key-fields"] = names
+	}
 	return shape
+}
+
+// keyFields returns the field names of a key that has several parts.
+func (t *table) keyFields() (names []string) {
+	for at := 0; len(t.keys.parts) > 1 && at < t.key.NumField(); at++ {
+		names = append(names, t.key.Field(at).Name)
+	}
+	return names
+}
+
+// checkKeyOrder fails if a field of the key had another position when rows of this type were stored. A stored key has
+// no names, and the host compares only the types of its parts.
+func (t *table) checkKeyOrder(rowType []byte) *fault {
+	var stored struct {
+		AllowUnknownFields
+		Names []string `json:"x-key-fields"`
+	}
+	names := t.keyFields()
+	if names == nil || Unmarshal(rowType, &stored) != nil {
+		return nil
+	}
+	for at, name := range stored.Names {
+		if now := slices.Index(names, name); now >= 0 && now != at {
+			return faultf("its key has the fields %v, but %v has %v; keep the order of these fields, "+
+				"or copy the rows into a new table", stored.Names, t.key, names)
+		}
+	}
+	return nil
 }
 
 // rowTraits are the properties of a table's types that JSON Schema does not express.

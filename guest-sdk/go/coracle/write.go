@@ -343,6 +343,9 @@ func (w *writer) omits(f *field, at unsafe.Pointer) bool {
 	w.nonstandard = true
 	if f.role != public {
 		w.needsCheck = w.needsCheck || f.role == private
+		if f.role == excluded && w.state.isRow && w.maxRole < excluded && !isZero(f.plan.value(at)) {
+			warnOnce("a table does not store the field " + f.selector + ", because it has the tag `json:\"-\"`")
+		}
 		return f.role > w.maxRole || f.role == excluded && !canBeSaved(f.plan)
 	}
 	if !f.mayBeOmitted() || !f.isOmittedByTag(at) {

@@ -52,6 +52,22 @@ func withKeys[K any](t *testing.T, keys []K, check func(*coracle.Table[K, int]))
 	return h
 }
 
+func TestAnUpgradeMustNotReorderTheFieldsOfAKey(t *testing.T) {
+	type debt struct{ From, To int }
+	type reordered struct{ To, From int }
+	type renamed struct{ Lender, To int }
+	h := withKeys(t, []debt{{1, 2}}, func(*coracle.Table[debt, int]) {})
+
+	failsWith(t, h.Upgrade(serving[plain[reordered, int]]()), "its key has the fields [From To]")
+
+	h.must(h.Upgrade(serving[plain[renamed, int]]()))
+	change(h, func(s *plain[renamed, int]) {
+		same(t, keysOf(s.Rows.Scan()), []renamed{{1, 2}})
+		s.Rows.Clear()
+	})
+	h.must(h.Upgrade(serving[plain[reordered, int]]()))
+}
+
 func wordsByLine(t *testing.T, path string) (lines [][]string) {
 	text, err := os.ReadFile("../../../" + path)
 	if err != nil {

@@ -101,6 +101,55 @@ func TestAnIndexOrdersCustomDecimalsByValue(t *testing.T) {
 	checkIndexOrder[address](t, "1.5", "1.50", "10")
 }
 
+type tenths struct{ amount float64 }
+
+func (n tenths) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%.1f", n.amount), nil }
+
+func (n *tenths) UnmarshalText(text []byte) (err error) {
+	n.amount, err = strconv.ParseFloat(string(text), 64)
+	return err
+}
+
+// A quotedInteger is written as a string, as integers of more than 64 bits usually are.
+type quotedInteger struct{ value int64 }
+
+func (n quotedInteger) MarshalText() ([]byte, error) { return fmt.Append(nil, n.value), nil }
+
+func (n *quotedInteger) UnmarshalText(text []byte) (err error) {
+	n.value, err = strconv.ParseInt(string(text), 10, 64)
+	return err
+}
+
+type hexadecimal struct{ value int64 }
+
+func (n hexadecimal) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%x", n.value), nil }
+
+func (n *hexadecimal) UnmarshalText(text []byte) (err error) {
+	n.value, err = strconv.ParseInt(string(text), 16, 64)
+	return err
+}
+
+type release struct{ major, minor int }
+
+func (r release) MarshalText() ([]byte, error) {
+	return fmt.Appendf(nil, "%d.%d", r.major, r.minor), nil
+}
+
+func (r *release) UnmarshalText(text []byte) error {
+	_, err := fmt.Sscanf(string(text), "%d.%d", &r.major, &r.minor)
+	return err
+}
+
+func TestAnIndexOrdersNumbersWithFewDecimalsByValue(t *testing.T) {
+	checkIndexOrder(t, tenths{-2.5}, tenths{9.5}, tenths{10})
+	checkIndexOrder(t, quotedInteger{-10}, quotedInteger{9}, quotedInteger{10})
+}
+
+func TestAnIndexKeepsTextsApartThatOnlyResembleDecimals(t *testing.T) {
+	checkIndexOrder(t, hexadecimal{0x100}, hexadecimal{0x1e2}, hexadecimal{0x2})
+	checkIndexOrder(t, release{1, 1}, release{1, 10}, release{1, 2})
+}
+
 func TestAnIndexOrdersBytesByValue(t *testing.T) {
 	h := checkIndexOrder(t, []byte{0}, []byte{0xd0}, []byte{0xff})
 	change(h, func(s *indexed[valueRow[[]byte]]) { same(t, keysOf(s.Rows.By("N", "/w==")), []int{0}) })
