@@ -33,3 +33,16 @@ test("an index orders bytes by their values", () => {
   });
   assert.throws(() => it.change(({ t }) => void t.set(9, { at: Uint8Array.of(0) })), /unique/);
 });
+
+test("an untyped index finds bytes, but refuses a range of them", () => {
+  const [low, high] = [Uint8Array.of(4), Uint8Array.of(0xd0)];
+  const it = tabled(() => ({ t: new Table(Integer, { at: Object }, { indexes: ["at"] }) }));
+  it.change(({ t }) => [low, high].forEach((at, key) => t.set(key, { at })));
+  it.look(({ t }) => {
+    assert.deepEqual([...t.by("at", high).keys()], [1]);
+    assert.deepEqual([...t.by("at").keys({ after: [high, 1] })], [0]);
+    for (const range of [{ start: low }, { end: high }]) {
+      assert.throws(() => [...t.by("at").keys(range)], /declared as Uint8Array/);
+    }
+  });
+});

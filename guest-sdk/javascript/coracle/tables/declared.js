@@ -102,7 +102,7 @@ function* faultsOfIndexes({ name, host, indexes, indexed, values }) {
     const type = found?.type?.kind === "nullable" ? found.type.parts?.[0] : found?.type;
     if (!found) yield `the table ${name} has an index by ${field}, which the type of its rows lacks`;
     else if (type && (type.declared === Number || !["value", "check"].includes(type.kind))) {
-      const supported = "String, Integer, BigInt, Boolean, Date or oneOf()";
+      const supported = "String, Integer, BigInt, Boolean, Date, Uint8Array or oneOf()";
       yield `the table ${name} cannot have an index by ${field}: expected ${supported}`;
     }
   }

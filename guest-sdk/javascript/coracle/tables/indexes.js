@@ -66,6 +66,11 @@ export class Index {
     for (let at = 0; at < values.length + bound.length; at++) {
       const type = this.types[at];
       const value = at < values.length ? values[at] : bound[at - values.length];
+      // An untyped field indexes bytes as base64, so a range of bytes would select the wrong rows.
+      const isRange = at >= values.length && (role === "start" || role === "end");
+      if (isRange && value instanceof Uint8Array && type.words.has(undefined)) {
+        throw this.#misfit(at, `bytes as \`${role}\``, "a field that is declared as Uint8Array");
+      }
       const isDate = value instanceof Date;
       if (isDate && partOf(value) === null) throw this.#misfit(at, "an invalid Date", "a valid one");
       const part = isDate && type.isDate ? value : type.fitted(partOf(value), at >= values.length && role !== "prefix");
