@@ -77,7 +77,13 @@ class Indexes(unittest.TestCase):
             self.assertRaisesRegex(Trap, "is declared as", put, Harness(machine), {1: row(other)})
 
     def test_ranges_follow_the_order_of_the_values(self) -> None:
-        for kind, ascending in (int, [-1, False, True, 2]), (bytes, [b"", b"\0", b"\0\1", b"\xff"]):
+        binary = [b"", b"\0", b"\0\1", b"\xff"]
+        cases: list[tuple[Any, list[Any]]] = [
+            (int, [-1, False, True, 2]),
+            (bytes, binary),
+            (bytearray, [*map(bytearray, binary)]),
+        ]
+        for kind, ascending in cases:
             row, machine = declare(kind, indexes=["at"])
             users = put(Harness(machine), dict(enumerate(map(row, ascending)))).state.users
             self.assertEqual(keys_of(users.by("at").scan(start=ascending[0], end=ascending[3])), [0, 1, 2])

@@ -25,6 +25,7 @@ from .store import MAX_KEY_BYTES, Span, Store, scanned
 # A row's values for all indexed fields of its table.
 Indexed = tuple[Any, ...]
 TIME_TEXTS: dict[Any, Callable[[Any], str]] = {datetime: instant_text, time: time_of_day_text}
+BINARY_CLASSES = [{bytes}, {bytearray}, {bytes, bytearray}]
 # The texts that sort correctly among dates: a date with any suffix, or the start of a date, as in "2026-01~".
 DATE_BOUND = re.compile(r"\d{4}-\d\d-\d\d.*|(\d{0,4}|\d{4}-\d{0,2}|\d{4}-\d\d-\d?)[z-\U0010ffff]*", re.ASCII)
 
@@ -45,13 +46,16 @@ class Index:
         self.time_classes = [*map(time_class, self.forms)]
         self.words = [set() if time_class(form) else words_of(type_of(form)) for form in self.forms]
         self.holds_uuid = [classes_of(form) == {UUID} for form in self.forms]
-        self.holds_bytes = [classes_of(form) == {bytes} for form in self.forms]
+        self.holds_bytes = [classes_of(form) in BINARY_CLASSES for form in self.forms]
         # Python treats 1, 1.0 and True as equal, so a field's numbers are all indexed as one class.
         self.number_classes = [int if "integer" in each else bool if "boolean" in each else None for each in self.words]
         # The classes whose values are indexed as they are.
         self.plain = [form.same & {str, NoneType, cls} for form, cls in zip(self.forms, self.number_classes)]
         # The host rebuilds an index whose encoding changes. "python" had numbers as given, and bytes in base64.
         self.encoding = "python-2" if any(self.number_classes) or any(self.holds_bytes) else "python"
+        if any(is_binary and bytearray in classes_of(form) for form, is_binary in zip(self.forms, self.holds_bytes)):
+            # "python-2" had a `bytearray` in base64.
+            self.encoding = "python-3"
 
     def parts(self, indexed: Indexed) -> list[Any]:
         return [
