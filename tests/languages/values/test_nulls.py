@@ -1,4 +1,4 @@
-"""A generated Python record distinguishes null from an omitted field, which gets the machine's default."""
+"""A generated record distinguishes null from an omitted field, which gets the machine's default."""
 
 import json
 import pickle
@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from importlib import import_module
 
 import pytest
-from generated_clients import MODES, ROOT, environment, generate
+from generated_clients import BUILD_GO, MODES, ROOT, environment, generate
 
 FIELDS = {"name": {"type": "string"}, "remind-in": {"anyOf": [{"type": "integer"}, {"type": "null"}]}, "tag": {}}
 
@@ -59,3 +59,44 @@ def test_the_record_keeps_its_fields_and_types(patient, tmp_path):
     (tmp_path / "use.py").write_text("import clinic, dataclasses\ndataclasses.replace(clinic.Patient(), name='ann')")
     command = ["mypy", "--strict", "--follow-imports=silent", "--cache-dir=../mypy", "use.py", "clinic.py"]
     subprocess.run(command, cwd=tmp_path, env=environment(tmp_path), check=True)
+
+
+GO_PROGRAM = """package main
+
+import (
+	"fmt"
+	"os"
+
+	coracle "coracle.dev/client"
+)
+
+func main() {
+	for _, text := range os.Args[1:] {
+		var patient Patient
+		if err := coracle.Unmarshal([]byte(text), &patient); err != nil {
+			panic(err)
+		}
+		patient.Name, patient.RemindIn = nil, nil
+		data, _ := coracle.Marshal(SaveArgs{Patient: patient})
+		fmt.Println(string(data))
+	}
+}
+"""
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_go_record_sends_null_for_a_received_field_or_the_generator_warns(mode, tmp_path, capfd):
+    record = {"type": "object", "title": "Patient", "properties": FIELDS | {"MarshalJSON": {}}}
+    method = {"name": "save", "kind": "command", "params": [{"name": "patient", "type": record}]}
+    options = "--schema", "schema.json", "--package", "main", *MODES[mode]
+    for result, flags, warns in ({}, [], False), (record, [], True), (record, ["--keep-nulls"], False):
+        (tmp_path / "schema.json").write_text(json.dumps({"methods": [method | {"result": result}]}))
+        generate(tmp_path, "clinic", "go", "clinic.go", *options, *flags)
+        assert ("null in Patient." in capfd.readouterr().err) == warns
+    (tmp_path / "main.go").write_text(GO_PROGRAM)
+    script = BUILD_GO + 'gofmt -d clinic.go; CGO_ENABLED=0 go vet .; ./driver "$@"'
+    received = [{}, {"name": "ann", "remind-in": None}, {"remind-in": 2, "tag": 2**64 + 1}, {"tag": None}]
+    command = ["sh", "-ec", script, "sh", *map(json.dumps, received)]
+    lines = subprocess.check_output(command, cwd=tmp_path, env=environment(tmp_path)).splitlines()
+    sent = [json.loads(line)["patient"] for line in lines]
+    assert sent == [{}, {"remind-in": None}, {"remind-in": None, "tag": 2**64 + 1}, {"tag": None}]

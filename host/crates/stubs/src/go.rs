@@ -1,6 +1,7 @@
 //! Generates Go clients, formatted as gofmt would format them.
 
 mod native;
+pub(crate) mod nulls;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -100,7 +101,7 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
             Some([]) => None,
             Some(params) => {
                 let name = file.take(&type_name(&format!("{name}Args")));
-                parts.push(writer.structure(&name, params));
+                parts.push(writer.structure(&name, params, ""));
                 Some(name)
             }
         };
@@ -126,6 +127,9 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
     );
     if model.is_native {
         parts.extend(writer.declarations(&mut file));
+    }
+    if writer.has_tracked_record() {
+        parts.push(include_str!("go/nulls.txt").into());
     }
     parts.extend(writer.tuples.take().into_iter().map(tuple));
     format!(
@@ -154,9 +158,14 @@ fn has_valid_tag_names(record: &Record) -> bool {
 }
 
 impl Writer<'_> {
+    fn has_tracked_record(&self) -> bool {
+        self.model.keeps_nulls && self.model.records.iter().any(nulls::is_ambiguous)
+    }
+
     fn imports(&self) -> String {
         let mut all = BTreeSet::from(["context", "fmt", "slices", "strings"]);
         all.extend(native::IMPORTS.into_iter().filter(|_| self.model.is_native));
+        all.extend(self.has_tracked_record().then_some("encoding/json"));
         all.extend(self.has_big.get().then_some("math/big"));
         let all = joined(all.into_iter().map(|path| format!("\t\"{path}\"\n")), "");
         format!("import (\n{all}\n\tcoracle \"coracle.dev/client\"\n)\n")
@@ -211,7 +220,13 @@ impl Writer<'_> {
     /// fields, so a blank field forbids such literals. This is done only with exact types, because existing programs
     /// may contain them.
     fn record(&self, name: &str, record: &Record) -> String {
-        let mut structure = self.structure(name, &record.fields);
+        let mut structure = match self.model.keeps_nulls && nulls::is_ambiguous(record) {
+            true => {
+                let structure = self.structure(name, &record.fields, nulls::METHODS);
+                nulls::tracked(&structure, name, record)
+            }
+            false => self.structure(name, &record.fields, ""),
+        };
         if self.model.is_exact && record.first_moved.is_some() {
             structure = structure.replacen('\n', "\n\t_ struct{}\n\n", 1);
         }
@@ -223,8 +238,8 @@ impl Writer<'_> {
         }
     }
 
-    fn structure(&self, name: &str, fields: &[Field]) -> String {
-        let names = Scope::default().take_all(fields.iter().map(|field| pascal(&field.name)));
+    fn structure(&self, name: &str, fields: &[Field], reserved: &str) -> String {
+        let names = Scope::new(reserved).take_all(fields.iter().map(|field| pascal(&field.name)));
         let row = |(field, name): (&Field, String)| {
             let mut annotation = self.annotation(&field.shape, true);
             if field.optional && annotation != "any" && !annotation.starts_with('*') {

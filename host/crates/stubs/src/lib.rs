@@ -15,7 +15,8 @@ mod typescript;
 
 use coracle_contract::Schema;
 
-use model::{Model, Types};
+use model::Model;
+pub use model::Types;
 
 /// Generates a Python client with a synchronous class and an asyncio class.
 pub fn python(fsm: &str, schema: &Schema) -> String {
@@ -61,4 +62,16 @@ pub fn exact_typescript(fsm: &str, schema: &Schema) -> String {
 /// requires keyed literals.
 pub fn exact_go(fsm: &str, schema: &Schema, package: Option<&str>) -> String {
     go::write(&Model::new(fsm, schema, Types::Exact), package)
+}
+
+/// Generates a Go client whose records send a received null back as null. Such records require keyed literals.
+pub fn go_keeping_nulls(fsm: &str, schema: &Schema, package: Option<&str>, types: Types) -> String {
+    let mut model = Model::new(fsm, schema, types);
+    model.keeps_nulls = true;
+    go::write(&model, package)
+}
+
+/// Returns a field whose null a Go client would replace by the default, unless [`go_keeping_nulls`] generates it.
+pub fn go_field_that_loses_null(schema: &Schema, types: Types) -> Option<String> {
+    go::nulls::field_that_loses_null(&Model::new("", schema, types))
 }
