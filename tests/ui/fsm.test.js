@@ -88,10 +88,23 @@ test("a command whose mocked response breaks off counts once when it is sent aga
       const response = await original(url, init);
       if (init?.method !== "POST") return response;
       window.fetch = original;
-      return new Response(new ReadableStream({ start: (body) => body.error(new TypeError("network error")) }));
+      const broken = new ReadableStream({ start: (body) => body.error(new TypeError("network error")) });
+      return new Response(broken, { headers: response.headers });
     };
   });
   for (const answer of [/may have been applied/, /earlier attempt 7$/]) {
+    await ui.press("Send command");
+    await ui.sees(answer, ui.part("Response"));
+  }
+});
+
+test("a proxy's mocked page with status 200 is not shown as the reply to a command", async (t) => {
+  await cluster.run("fsm create intercepted probe");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/intercepted");
+  await ui.fill({ n: "7" });
+  await ui.page.route("**/call/add", (route) => route.fulfill({ status: 200, body: "Back soon" }), { times: 1 });
+  for (const answer of [/not from a Coracle node/, / 7$/]) {
     await ui.press("Send command");
     await ui.sees(answer, ui.part("Response"));
   }

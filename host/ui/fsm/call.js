@@ -70,8 +70,11 @@ export function callForm(method, { url, json, fields, body }) {
 }
 
 /** @param {string} url @param {string} body @param {Record<string, string>} headers */
-function post(url, body, headers) {
-  return request("POST", url, body, { headers });
+async function post(url, body, headers) {
+  const response = await request("POST", url, body, { headers });
+  // A proxy may send its own page with status 200. A node's reply to a call always has a log index.
+  if (!response.headers.has("Coracle-Index")) throwUnknown("The response is not from a Coracle node.");
+  return response;
 }
 
 /**
@@ -87,7 +90,7 @@ function idempotentSender() {
     try {
       const response = await post(url, body, { ...headers, "Idempotency-Key": key });
       // A response that breaks off looks like a failure to the user, so the key is needed until the body has arrived.
-      await response.clone().arrayBuffer().catch(throwIncomplete);
+      await response.clone().arrayBuffer().catch(() => throwUnknown("The response is incomplete."));
       unresolved = undefined;
       return response;
     } catch (error) {
@@ -102,8 +105,8 @@ function idempotentSender() {
   };
 }
 
-function throwIncomplete() {
-  const detail = "The response is incomplete.";
+/** @param {string} detail */
+function throwUnknown(detail) {
   throw new ApiError({ code: "unreachable", detail, outcome: "unknown", retryable: true });
 }
 
