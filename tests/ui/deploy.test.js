@@ -94,6 +94,19 @@ test("an upgrade that converts a table shows its progress, can be cancelled, and
   await cluster.run("fsm remove shop/depot");
 });
 
+test("a rollback by replay that loses nothing includes the commands after its plan", async (t) => {
+  await cluster.run("fsm create busy", plugin("kv"));
+  await cluster.run("upgrade busy", plugin("kv-v2"));
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/busy/history");
+  await ui.press("Roll back\u2026", ui.part("Rollback by replay"));
+  await ui.sees("Nothing is lost");
+  await cluster.run("apply busy put late 2");
+  await ui.press("Roll back");
+  await ui.sees("rollback: replay");
+  assert.equal(await cluster.run("query busy get late"), "2");
+});
+
 test("a rollback by replay shows the answers that differ, and only the plan that was shown is carried out", async (t) => {
   await cluster.run("fsm create store", plugin("kv"));
   await cluster.run("upgrade store", plugin("kv-v2"));

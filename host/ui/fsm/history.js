@@ -131,8 +131,10 @@ async function rollBack(fsm, way) {
         ],
   ];
   const act = async () => {
-    // `upgrade` and `through` make the node reject the rollback if the displayed plan is out of date.
-    const request = { way, upgrade, through: replay?.through, accept_losses: accepted.checked };
+    // `upgrade` and `through` make the node reject the rollback if the displayed plan is out of date. A plan
+    // without losses also covers later commands, because the node rejects any loss that they would add.
+    const through = losses.length > 0 ? replay?.through : undefined;
+    const request = { way, upgrade, through, accept_losses: accepted.checked };
     const done = await changePlugin(path`/v1/fsms/${fsm}/rollback`, request);
     return done ? `Rolled ${fsm} back.` : `The rollback of ${fsm} continues in the background.`;
   };
