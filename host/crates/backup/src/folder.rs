@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
-use crate::repository::EXTENSION;
+use crate::repository::{EXTENSION, parse_chunk_path};
 use crate::store::{BACKUPS, CHUNKS, FileMetadata, LOCKS};
 
 /// The mode of new directories: owner-only, even if the parent is more permissive.
@@ -193,13 +193,16 @@ impl Folder {
     /// Removes files durably. Fails as soon as `holds_lock` is false.
     pub(crate) fn remove(&self, paths: &[String], holds_lock: impl Fn() -> bool) -> io::Result<()> {
         let mut folders = BTreeSet::new();
-        for path in paths.iter().map(|path| self.root.join(path)) {
+        for name in paths {
             if !holds_lock() {
-                return Err(io::Error::other(
-                    "the lock was lost while files were being deleted: try again",
-                ));
+                return Err(lock_lost());
             }
-            match fs::remove_file(&path) {
+            let path = self.root.join(name);
+            let removed = match parse_chunk_path(name) {
+                Some(_) => remove_chunk(&path, &holds_lock),
+                None => fs::remove_file(&path),
+            };
+            match removed {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 removed => folders.extend(removed.map(|()| path.parent().map(Path::to_owned))?),
             }
@@ -221,6 +224,45 @@ impl Folder {
         let file = File::options().write(true).open(self.root.join(file));
         file.is_ok_and(|file| file.try_lock().is_ok())
     }
+}
+
+/// Removes a chunk, unless the lock is lost before the removal takes effect.
+///
+/// A system call can stall for longer than the lock lasts, and a new backup may use the chunk by then. The chunk is
+/// therefore first renamed to a temporary file, which can be undone.
+fn remove_chunk(path: &Path, holds_lock: impl Fn() -> bool) -> io::Result<()> {
+    // The temporary files of writers are numbered from 1.
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push("#0");
+    match fs::rename(path, &temp_path) {
+        // A full disk may have no space for the new name, and pruning must still free space.
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+            ) =>
+        {
+            return if holds_lock() {
+                fs::remove_file(path)
+            } else {
+                Err(lock_lost())
+            };
+        }
+        renamed => renamed?,
+    }
+    if holds_lock() {
+        return fs::remove_file(&temp_path);
+    }
+    // A chunk that a backup has written meanwhile stays, because the old chunk may be damaged.
+    if !path.exists() {
+        fs::rename(&temp_path, path)?;
+        sync_folder(&File::open(path.parent().unwrap_or(path))?)?;
+    }
+    Err(lock_lost())
+}
+
+fn lock_lost() -> io::Error {
+    io::Error::other("the lock was lost while files were being deleted: try again")
 }
 
 /// Syncs a file. Falls back to plain `fsync`, because network shares on macOS do not support `sync_all`.

@@ -224,6 +224,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_chunk_survives_a_deletion_that_outlasts_the_lock() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = repository_in(&folder).await.store;
+        let name = crate::repository::chunk_path(Hash::of(b"boat"));
+        store.put(&name, "boat".into()).await.unwrap();
+        let path = folder.path().join(&name);
+
+        let watched = path.clone();
+        let deleted = store.delete_while(vec![name.clone()], move || watched.exists());
+
+        assert!(deleted.await.is_err());
+        assert_eq!(fs::read(&path).unwrap(), b"boat");
+        store.delete(vec![name]).await.unwrap();
+        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 0);
+    }
+
+    #[tokio::test]
     async fn a_deletion_stops_when_the_lock_is_lost() {
         let folder = tempfile::tempdir().unwrap();
         let store = repository_in(&folder).await.store;
