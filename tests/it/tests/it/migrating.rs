@@ -93,6 +93,23 @@ fn a_restore_says_when_the_name_is_another_one_and_when_the_index_is_lower() {
 }
 
 #[test]
+fn by_default_the_index_goes_on_above_what_was_issued_after_the_snapshot() {
+    let (cluster, file, _) = backup();
+    for (old, new) in [("kv", "second"), ("second", "third")] {
+        cluster.coracle_ok(&["snapshot", "save", old, &format!("{file}-{old}")]);
+        let issued = (0..20).map(|_| put(&cluster, old)).max().unwrap();
+        cluster.coracle_ok(&[
+            "fsm",
+            "create",
+            new,
+            "--from-snapshot",
+            &format!("{file}-{old}"),
+        ]);
+        assert!(put(&cluster, new) > issued, "{new}");
+    }
+}
+
+#[test]
 fn the_index_goes_on_above_the_file_or_above_what_is_asked_for() {
     let (cluster, file, index) = backup();
     let most = MAX_INDEX_ABOVE;
@@ -137,6 +154,17 @@ fn the_index_goes_on_above_the_file_or_above_what_is_asked_for() {
         .run(client.create_fsm_above("e", &spec, 5000))
         .unwrap();
     assert!(put(&cluster, "e") > 5000);
+}
+
+#[test]
+fn a_backup_of_a_log_that_begins_at_the_maximum_is_restored() {
+    let cluster = Cluster::start(1);
+    let (above, saved) = (MAX_INDEX_ABOVE.to_string(), path(&cluster, "saved"));
+    cluster.coracle_ok(&["fsm", "create", "kv", &kv(), "--index-above", &above]);
+    let last = put(&cluster, "kv");
+    cluster.coracle_ok(&["backup", &saved]);
+    cluster.coracle_ok(&["restore", &saved, "--fsm", "kv", "--as", "copy"]);
+    assert!(put(&cluster, "copy") > last);
 }
 
 #[test]

@@ -22,8 +22,9 @@ use crate::{Failure, console, progress, snapshot};
 Waits until the fsm is serving requests. If PLUGIN is a file, it is uploaded first. A snapshot may come from
 another cluster. If you omit PLUGIN, this cluster must already have the plugin that wrote the snapshot.
 
-The log of an fsm created from a snapshot starts above the snapshot's index, so that fencing tokens keep
-increasing. If higher fencing tokens may have been issued after the snapshot was taken, use --index-above.
+The log of an fsm created from a snapshot starts above the current time in microseconds, so that fencing
+tokens keep increasing, even if some were issued after the snapshot was taken. --index-above chooses
+another start.
 
 Examples:
   coracle fsm create kv kv.wasm
@@ -226,7 +227,8 @@ impl Create {
         (file, image): (&Path, &SnapshotMetadata),
         spec: &CreateFsm,
     ) -> Result<FsmInfo, Failure> {
-        let (name, index) = (&self.name, image.index.max(self.index_above.unwrap_or(0)));
+        let wanted = self.index_above.unwrap_or_else(|| image.unused_index());
+        let (name, index) = (&self.name, image.index.max(wanted));
         let existed = client
             .list_fsms()
             .await?

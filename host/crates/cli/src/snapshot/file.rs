@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use coracle_client::{Client, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
+use coracle_client::{Client, DigestHex, MAX_INDEX_ABOVE, PROXY_BODY_BYTES, SnapshotInfo};
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Limits, is_first_epoch, printable};
 use coracle_driver::fsm::SnapshotHeader;
@@ -22,6 +23,9 @@ use coracle_node::migration::saved;
 
 /// The extension of a partially downloaded file.
 const PARTIAL: &str = "partial";
+
+/// How far this machine's clock may be behind that of the cluster.
+const CLOCK_SLACK: Duration = Duration::from_secs(60);
 
 const UNKNOWN: &str = "unknown: the file does not record this (earlier releases did not)";
 
@@ -120,6 +124,18 @@ pub(in super::super) fn inspect(path: &Path) -> Result<SnapshotMetadata, Failure
 }
 
 impl SnapshotMetadata {
+    /// Returns an index above any that the saved fsm can have reached by now, as the restore of a backup does. No log
+    /// appends a million entries per second. Near the maximum index, returns the snapshot's own index.
+    pub(in super::super) fn unused_index(&self) -> u64 {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = (now.unwrap_or_default() + CLOCK_SLACK).as_micros() as u64;
+        let lead = self.index.saturating_sub(self.time / 1000);
+        match now.saturating_add(lead) {
+            index if index <= MAX_INDEX_ABOVE => index.max(self.index),
+            _ => self.index,
+        }
+    }
+
     pub(super) fn text(&self) -> String {
         let config: Vec<String> = self
             .config

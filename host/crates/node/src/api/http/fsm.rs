@@ -10,8 +10,8 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
     AWAITING_RESTORE, Barrier, Checked, CreateFsm, CreateOptions, DigestHex, FsmInfo, FsmList,
-    FsmState, LimitsSet, MAX_INDEX_ABOVE, Probation, Removed, SetLimits, Skip, Skipped,
-    Snapshotted, TakeSnapshot, Trust, Trusted, Upgraded, header,
+    FsmState, LimitsSet, Probation, Removed, SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot,
+    Trust, Trusted, Upgraded, header,
 };
 use coracle_contract::Limits;
 use schemars::JsonSchema;
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::operation::{DEPLOY, Operation, READ, READ_IN_ANY_SCOPE, delete, get, patch, post, put};
 use super::{Api, request};
 use crate::api::{ApiError, Caller, UpgradeMode};
+use crate::backup::saved::MAX_BASE;
 
 /// The default timeout for creation, upgrade, snapshot and removal. It allows for compiling a plugin.
 pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -182,10 +183,6 @@ pub(super) fn check_base(base: u64) -> Result<(), ApiError> {
     }
     Ok(())
 }
-
-/// The maximum `index_above`. It exceeds the user-facing limit, so that backups of an fsm created at that limit can be
-/// restored. All indexes stay below 2^53, which JSON and JavaScript represent exactly.
-const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
 
 /// Builds the specification of a new fsm, omitting limits that are `null`.
 pub(super) fn spec_of(
