@@ -268,6 +268,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_handshake_that_stalls_across_a_restore_is_refused() {
+        use coracle_driver::links::Resumption;
+        const GO: Step = Step::Round(Luck::Fine);
+        let mut refusals = 0;
+        for rounds in 0..8 {
+            let mut world = World::new(Random::new(0), true, false).unwrap();
+            let steps: [&[Step]; 8] = [
+                // The cut contains a message that the receiver has applied and the sender has not settled.
+                &[Step::Transfer(0, Kind::Plain), GO, GO],
+                &[Step::Save(0), Step::Save(1), Step::Save(2)],
+                &[GO; 3],
+                &[Step::Link(0, Resumption::Exact), GO, GO],
+                &[Step::Round(Luck::Late), Step::Restore],
+                &vec![GO; rounds],
+                &[Step::Stray(0)],
+                &[GO; 8],
+            ];
+            world.take_all(&steps.concat()).unwrap();
+            world.calm_down().unwrap();
+            refusals += world.counts.get("outdated accepts refused").unwrap_or(&0);
+        }
+        assert!(refusals > 0);
+    }
+
+    #[test]
     fn a_seed_is_the_same_run_every_time() {
         assert_eq!(
             run(LINKS_FROM, false).unwrap(),

@@ -11,6 +11,7 @@ A new cluster has all of these features enabled. `coracle health` reports featur
 has not enabled. All nodes must be running, and no node can be downgraded to an earlier release afterwards.
 
 Features:
+  contention          messages and timers that keep a queue full cannot hold up waiting commands
   corrections         clients that keep a queue full cannot hold up messages from other fsms
   operations          restores and removals finish automatically, even while a node is down
   progress            more ways to retry, move and report work that would otherwise be stuck

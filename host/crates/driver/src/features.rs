@@ -90,6 +90,8 @@ features! {
     Corrections = "corrections",
     /// Further corrected rules for applying entries, which docs/internals/formats.md lists.
     Safeguards = "safeguards",
+    /// The entries that wake commands at a full queue, and that change a backup schedule conditionally.
+    Contention = "contention",
 }
 
 impl Feature {

@@ -17,6 +17,7 @@ mod protocol;
 mod relay;
 mod route;
 mod table;
+mod turns;
 
 pub use self::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender, Span};
 pub use self::incoming::Incoming;
@@ -37,6 +38,7 @@ pub use self::relay::{
 pub use self::route::{Receiver, Resumption, Route, Routes};
 pub(crate) use self::table::{LinkRecord, Settled};
 pub use self::table::{LinkView, Links, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, PendingAnswers};
+pub use self::turns::Turns;
 
 /// The former name of `ActionId`.
 #[deprecated(note = "renamed to `ActionId`")]

@@ -133,6 +133,7 @@ fn describe_link_entry(entry: &LinkEntry) -> String {
         LinkEntry::End { sender, .. } => format!("{} is removed", incoming(sender)),
         LinkEntry::SetPolicy { link, .. } => format!("the delivery settings of link {link} change"),
         LinkEntry::PrepareRewind => "the links are prepared for setting the time back".into(),
+        LinkEntry::WakeCommands { link } => format!("commands that wait for link {link} are woken"),
         LinkEntry::Retry { link } => format!("link {link} is retried"),
         LinkEntry::DropAnswers { link } => format!("dormant answers of link {link} are dropped"),
     }

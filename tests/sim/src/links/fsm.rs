@@ -20,6 +20,8 @@ use crate::invariants::{Check, violated};
 pub(super) struct Fsm {
     log: Arc<Log>,
     term: Term,
+    /// The index of the last committed entry of an operation.
+    last_operation: Index,
     pub(super) leader: usize,
     pub(super) proposed: Vec<Proposed>,
     /// A replica that applies each entry at once and never fails. Its events feed the model, and all nodes must match
@@ -46,6 +48,12 @@ pub(super) enum Proposed {
     Host(Body, Option<Origin>),
 }
 
+impl Proposed {
+    fn is_operation(&self) -> bool {
+        matches!(self, Self::Host(Body::Operation(_), _))
+    }
+}
+
 pub(super) fn group_of(fsm: usize) -> GroupId {
     GroupId(10 + fsm as u64)
 }
@@ -70,6 +78,7 @@ impl Fsm {
         let replica = |freeze_entries| Replica::new(group_of(fsm), &log, is_imaged, freeze_entries);
         Self {
             term: 0,
+            last_operation: 0,
             leader: 0,
             proposed: Vec::new(),
             reference: replica(4),
@@ -84,6 +93,11 @@ impl Fsm {
 
     pub(super) fn last(&self) -> Index {
         self.log.lock().len() as Index
+    }
+
+    /// Returns true if an entry of an operation was committed or proposed after the entry `index`.
+    pub(super) fn has_operation_after(&self, index: Index) -> bool {
+        self.last_operation > index || self.proposed.iter().any(Proposed::is_operation)
     }
 
     pub(super) fn is_frozen(&self) -> bool {
@@ -210,6 +224,9 @@ impl World {
         };
         let (position, waiters) = (entry.id(), vec![Some(WaiterId(0)); waiters]);
         it.log.lock().push(entry);
+        if proposed.is_operation() {
+            it.last_operation = index;
+        }
         it.reference.worker.push(Task::Expect { position, waiters });
         let before = it.view();
         let answers = it.reference.tell(Task::Apply { through: index });

@@ -51,6 +51,7 @@ impl Operator {
                 Feature::Operations,
                 Feature::Progress,
                 Feature::Safeguards,
+                Feature::Contention,
             ]
             .map(|feature| feature.name().into()),
         );

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use coracle_driver::links::{Action, Attempt, LinkRequest, LinkResponse};
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Answer, NotApplied};
-use coracle_proto::{Instant, Term};
+use coracle_proto::{Index, Instant, Term};
 
 use super::fsm::{Proposed, fsm_of};
 use super::hook::amount_of;
@@ -28,6 +28,9 @@ pub(super) struct Origin {
     node: usize,
     term: Term,
     action: Arc<Action>,
+    /// For an `Accept` that has stalled between the check of its generation and its proposal: the receiver's last
+    /// index at the check.
+    checked_at: Option<Index>,
 }
 
 #[derive(Debug)]
@@ -72,6 +75,7 @@ impl World {
                 node,
                 term: *term,
                 action: action.into(),
+                checked_at: None,
             };
             self.traffic.flights.push((origin, Flight::Out));
         }
@@ -117,13 +121,13 @@ impl World {
         let heard = match (flight, luck) {
             (Flight::Out, Luck::Fine | Luck::Doubled) => {
                 if luck == Luck::Doubled && !is_request {
-                    self.traffic.strays.push(origin.clone());
+                    self.delay(origin.clone());
                 }
                 return self.arrive(origin);
             }
             (Flight::Out, Luck::Lost) => Flight::Tried(Attempt::NotSent("no connection".into())),
             (Flight::Out, Luck::Late) => {
-                self.traffic.strays.push(origin.clone());
+                self.delay(origin.clone());
                 Flight::Answered(None)
             }
             (reply, Luck::Fine | Luck::Doubled) => reply,
@@ -133,6 +137,21 @@ impl World {
             }
         };
         self.report(&origin, heard)
+    }
+
+    /// Lets an action arrive at any later time. An `Accept` passes the receiver's check before it stalls, if it can.
+    fn delay(&mut self, mut origin: Origin) {
+        if let Action::Deliver {
+            to,
+            parcel: LinkRequest::Accept(accept),
+            ..
+        } = &*origin.action
+        {
+            let directory = &self.operator.directory;
+            let is_current = directory.has_incoming_generation(*to, accept.generation);
+            origin.checked_at = is_current.then(|| self.fsms[fsm_of(*to)].last());
+        }
+        self.traffic.strays.push(origin);
     }
 
     fn arrive(&mut self, origin: Origin) -> Check {
@@ -151,7 +170,10 @@ impl World {
                 && !self
                     .operator
                     .directory
-                    .has_incoming_generation(*to, accept.generation) =>
+                    .has_incoming_generation(*to, accept.generation)
+                && origin
+                    .checked_at
+                    .is_none_or(|index| self.fsms[fsm_of(*to)].has_operation_after(index)) =>
             {
                 self.count("outdated accepts refused");
                 self.traffic.reply(origin, None);

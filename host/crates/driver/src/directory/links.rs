@@ -329,6 +329,7 @@ impl DirectoryState {
             deferring: self.links.deferring_links(group),
             has_progress: self.uses(Feature::Progress),
             has_safeguards: self.uses(Feature::Safeguards),
+            may_wake_commands: self.uses(Feature::Contention),
             ..Routes::default()
         };
         for (name, link) in self.links_of(group) {

@@ -212,16 +212,17 @@ impl CallApplier<'_> {
                 true => host_state.wake(environment, link, &limits),
                 false => host_state.release(environment, link, &limits),
             }
-            if matches!(
-                entry,
-                LinkEntry::PriorityReceipts {
-                    wakes_commands: true,
-                    ..
-                }
-            ) && host_state.queue(link).is_some_and(|queue| queue.is_full)
-            {
-                host_state.wake_commands(environment, link, &limits);
-            }
+        }
+        if let LinkEntry::WakeCommands { link }
+        | LinkEntry::PriorityReceipts {
+            link,
+            wakes_commands: true,
+            ..
+        } = entry
+            && let Some((host_state, limits)) = self.replicated.host_state_with_limits()
+            && host_state.queue(link).is_some_and(|queue| queue.is_full)
+        {
+            host_state.wake_commands(environment, link, limits);
         }
         // The entry's proposer receives the first verdict.
         applied.result.verdicts.insert(0, verdict);

@@ -84,6 +84,8 @@ pub enum LinkEntry {
         /// As for [`Body::Timers`](crate::payload::Body::Timers). Consensus fills this in when it proposes the entry.
         founders: Vec<NodeId>,
     },
+    /// Wakes the commands that wait for the queue, but not the timers. Requires the feature `contention`.
+    WakeCommands { link: String },
 }
 
 impl LinkEntry {

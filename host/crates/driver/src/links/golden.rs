@@ -202,7 +202,7 @@ pub(crate) fn some_links() -> Links {
 /// Checks a file that has only the variants of an earlier release.
 fn check_entries(file: &str, entries: Vec<LinkEntry>) {
     let names = "Open Accept Accepted Receipts Acknowledge Hold HoldAll Close End Retry DropAnswers CloseIfEmpty \
-         OpenHook SetPolicy PrepareRewind";
+         OpenHook SetPolicy PrepareRewind PriorityReceipts";
     check(
         file,
         &Vec::from_iter(names.split(' ').zip(entries)),
@@ -342,7 +342,9 @@ fn delivery_policies_have_their_golden_bytes() {
         wakes_commands: true,
         founders: vec![coracle_proto::NodeId(3)],
     });
-    check_all("golden/link-entries.v3.hex", all);
+    check_entries("golden/link-entries.v3.hex", all.clone());
+    all.push(LinkEntry::WakeCommands { link: "d".into() });
+    check_all("golden/link-entries.v4.hex", all);
 
     let mut links = some_links();
     assert!(!links.needs_progress());

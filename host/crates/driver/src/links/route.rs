@@ -27,6 +27,8 @@ pub struct Routes {
     pub has_progress: bool,
     /// Whether the cluster uses the feature `safeguards`.
     pub has_safeguards: bool,
+    /// Whether the cluster uses the feature `contention`.
+    pub may_wake_commands: bool,
 }
 
 /// The permission to send on one link.

@@ -344,6 +344,7 @@ impl Links {
             LinkEntry::PrepareRewind => self.is_rewind_prepared = true,
             LinkEntry::Receipts { .. }
             | LinkEntry::PriorityReceipts { .. }
+            | LinkEntry::WakeCommands { .. }
             | LinkEntry::DropAnswers { .. } => {}
         }
         Settled { outcome, answers }

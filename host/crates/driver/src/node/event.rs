@@ -238,7 +238,7 @@ pub enum Event {
         entries: Box<ForcedEntries>,
     },
     /// Like `ProposeHost`, but refused if another term or the abort of a schema change has followed `seen` in the log.
-    /// A rewind conflicts with the entries of operations instead of aborts.
+    /// A rewind and a link's `Accept` conflict with the entries of operations instead of aborts.
     ProposeRevision {
         group: GroupId,
         entry: Body,

@@ -61,6 +61,7 @@ impl<'a> Founding<'a> {
             Feature::Progress,
             Feature::Corrections,
             Feature::Safeguards,
+            Feature::Contention,
         ];
         new.state.features = inventory.features.clone();
         new.state

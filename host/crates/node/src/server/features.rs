@@ -33,13 +33,14 @@ const STARTUP_PAUSE: Duration = Duration::from_millis(50);
 
 /// The features that an operator can enable with `coracle feature use`. A new cluster enables them automatically. An
 /// upgraded cluster does not, because they would prevent a downgrade.
-const OPT_IN_FEATURES: [Feature; 6] = [
+const OPT_IN_FEATURES: [Feature; 7] = [
     Feature::Operations,
     Feature::Progress,
     Feature::TimerOrder,
     Feature::VerifiedBackups,
     Feature::Corrections,
     Feature::Safeguards,
+    Feature::Contention,
 ];
 
 /// The features that are enabled along with a backup schedule, so that its backups can be verified and restored. All of

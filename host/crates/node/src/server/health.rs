@@ -603,6 +603,10 @@ impl Monitor {
                 Feature::Safeguards,
                 "clients that keep a queue full can hold up timers",
             )),
+            directory.uses(Feature::Messages).then_some((
+                Feature::Contention,
+                "messages and timers that keep a queue full can hold up waiting commands",
+            )),
             directory.fsms.values().next().map(|_| {
                 (
                     Feature::Operations,

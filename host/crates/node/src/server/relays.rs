@@ -4,6 +4,7 @@
 //! directory (the replicated metadata). An *outbox relay* runs on an fsm's leader and delivers the messages that the
 //! fsm has queued.
 
+mod deferrals;
 pub(super) mod ends;
 mod executor;
 pub(super) mod listing;

@@ -394,10 +394,47 @@ fn timers_and_waiting_commands_get_through_a_queue_that_clients_refill() {
     deliver(&cluster, 2);
     cluster.run(waiter).unwrap().unwrap();
 
+    // The waiter may have taken the first freed space, and left the second.
+    refill();
     ok(&cluster, "call bank send_later link=billing");
     wait_for_metric(&cluster, "coracle_fsm_dormant_timers", 1);
     deliver(&cluster, 3);
     refill();
     deliver(&cluster, 4);
     assert_eq!(backlog(), capacity, "the timer takes the freed space");
+}
+
+#[test]
+fn waiting_commands_get_through_a_queue_that_incoming_messages_refill() {
+    let server = HookServer::start(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        HookResponse::With(200, String::new())
+    });
+    let cluster = hooked(&server, "");
+    ok(&cluster, "feature use corrections");
+    ok(&cluster, "feature use contention");
+    ok(
+        &cluster,
+        "fsm link bank billing --ordered --queue-bytes 32KiB",
+    );
+    create(&cluster, "shop");
+    ok(&cluster, "fsm link shop billing --to bank");
+    // Each of the 1,000 messages makes `bank` send five.
+    for _ in 0..200 {
+        let arguments = json!({"link": "billing", "hops": 2, "fanout": 5});
+        command(&cluster, "shop", "relay", arguments).unwrap();
+    }
+    link_when(&cluster, "bank", "billing", |link| link.full);
+
+    let bank = cluster.client().fsm("bank").waiting(ANSWER_TIMEOUT);
+    for _ in 0..2 {
+        let message = json!({"link": "billing", "count": 20});
+        cluster
+            .run(bank.command::<Value>("flood", message))
+            .unwrap();
+    }
+
+    let left = link_when(&cluster, "shop", "billing", |_| true).backlog;
+    assert!(left > 0, "the commands have passed before the backlog");
+    link_when(&cluster, "shop", "billing", |link| link.backlog < left);
 }

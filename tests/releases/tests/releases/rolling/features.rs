@@ -70,6 +70,7 @@ fn a_feature_waits_for_the_old_node_and_then_keeps_it_out() {
         let log = cluster.log(1);
         // It names one of the features, and a founder that has not met the old node takes the cluster for a new one.
         let features = [
+            "feature contention",
             "feature corrections",
             "feature operations",
             "feature progress",

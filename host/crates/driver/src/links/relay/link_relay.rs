@@ -124,6 +124,9 @@ impl LinkRelay {
         };
         // Propose receipts first, because the step may settle messages as `unknown` whose answers are known.
         if let Some(queue) = queue.filter(|queue| queue.state == LinkState::Open) {
+            if routes.may_wake_commands {
+                self.propose_wakeup(context, link, queue);
+            }
             self.propose_receipts(context, link, queue, routes);
         }
         if let Some(step) = step {
@@ -214,6 +217,19 @@ impl LinkRelay {
                 .answers
                 .retain(|number, _| queue.message(*number).is_some()),
             false => self.answers = self.answers.split_off(&queue.settled()),
+        }
+    }
+
+    /// Proposes a wakeup of the waiting commands, if one is due. Like a policy change, it must precede receipts.
+    fn propose_wakeup(&mut self, context: &mut PollContext<'_>, link: &str, queue: &Outgoing) {
+        if self.fairness.should_wake_alone(context, queue)
+            && let Some(ticket) = self.proposer.slot.begin(context, link)
+        {
+            self.fairness.record_wakeup(context.now, queue);
+            let entry = LinkEntry::WakeCommands {
+                link: link.to_owned(),
+            };
+            context.actions.push(Action::Propose { ticket, entry });
         }
     }
 

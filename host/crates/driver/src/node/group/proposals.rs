@@ -245,6 +245,8 @@ impl Proposals {
         let last_conflict = match entry {
             // Committing a restore resets the fsm's time to when the restore was prepared, which would undo the rewind.
             Body::Rewind => self.last_operation,
+            // A restore renews its links' generations, so the caller's check of the generation may be outdated.
+            Body::Link(LinkEntry::Accept(_)) => self.last_operation,
             _ => self.last_abort,
         };
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use coracle_proto::LogId;
 
 use super::rig::*;
+use crate::links::{Accept, LinkEntry, Sender, Span};
 use crate::migration::MigrationEntry;
 use crate::node::Event;
 use crate::operations::{OperationAction, OperationEntry, Preparation};
@@ -56,27 +57,52 @@ fn a_switch_never_follows_an_abort_or_an_election_that_it_has_not_seen() {
 
 #[test]
 fn a_rewind_never_follows_a_preparation_that_it_has_not_seen() {
+    assert_conflicts_with_operations(&Body::Rewind);
+}
+
+#[test]
+fn a_link_handshake_never_follows_a_restore_that_it_has_not_seen() {
+    assert_conflicts_with_operations(&Body::Link(LinkEntry::Accept(Accept {
+        sender: Sender {
+            fsm: "bank".into(),
+            link: "out".into(),
+        },
+        generation: 1,
+        span: Span {
+            first: 0,
+            before: 0,
+            digests: Vec::new(),
+        },
+        is_forced: false,
+    })));
+}
+
+fn assert_conflicts_with_operations(entry: &Body) {
     let operation = |action| Event::ProposeHost {
         group: GROUP,
         entry: Body::Operation(OperationEntry { id: 5, action }),
         waiter: None,
     };
-    let rewind = |index| Event::ProposeRevision {
+    let propose = |index| Event::ProposeRevision {
         group: GROUP,
-        entry: Body::Rewind,
+        entry: entry.clone(),
         seen: LogId { term: 1, index },
         waiter: WAITER,
     };
     let mut bench = Bench::leading();
     let out = bench.turn([
         operation(OperationAction::Prepare(Preparation::Freeze)),
-        rewind(1),
+        propose(1),
     ]);
     assert!(matches!(bodies(&out)[..], [Body::Operation(_)]));
     assert_eq!(out.answers, [(WAITER, refused(NotApplied::Busy))]);
 
     bench.turn([operation(OperationAction::Commit)]);
-    assert_eq!(bodies(&bench.turn([rewind(3)])), [Body::Rewind]);
+    assert_eq!(bodies(&bench.turn([propose(2)])), []);
+    assert_eq!(
+        bodies(&bench.turn([propose(3)])),
+        std::slice::from_ref(entry)
+    );
 }
 
 #[test]

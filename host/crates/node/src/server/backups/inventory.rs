@@ -127,6 +127,7 @@ impl InventoryBuilder {
             inventory.features.remove(Feature::Progress.name());
             inventory.features.remove(Feature::Corrections.name());
             inventory.features.remove(Feature::Safeguards.name());
+            inventory.features.remove(Feature::Contention.name());
         } else {
             // A plugin may use tables even if its fsm has no rows yet. The saved states do not reveal that, so list the
             // table features that the cluster uses.

@@ -17,11 +17,12 @@ use coracle_driver::links::{
 };
 use coracle_driver::payload::Body;
 use coracle_driver::shares::{Work, batch_limit};
-use coracle_proto::GroupId;
+use coracle_proto::{GroupId, LogId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
+use super::deferrals::Deferrals;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::Inbox;
@@ -75,6 +76,7 @@ pub(crate) struct RelayExecutor {
     router: Arc<Router>,
     throttle: Arc<Throttle>,
     hooks: Hooks,
+    deferrals: Deferrals,
 }
 
 impl RelayExecutor {
@@ -87,6 +89,7 @@ impl RelayExecutor {
             router: Arc::clone(&parts.router),
             throttle: Arc::clone(throttle),
             hooks,
+            deferrals: Deferrals::new(parts),
         })
     }
 
@@ -248,23 +251,22 @@ impl RelayExecutor {
         deadline: Instant,
     ) -> Result<LinkResponse, Failure> {
         self.check_running(group)?;
-        // A restore renews its links' generations. An `Accept` from before the restore would make the restored receiver
-        // forget outcomes that the restored sender still needs.
-        if let LinkRequest::Accept(accept) = &parcel {
-            Box::pin(self.router.catch_up(deadline)).await?;
-            if !self
-                .cluster
-                .directory()
-                .has_incoming_generation(group, accept.generation)
-            {
-                return Err(route_changed());
+        let seen = match &parcel {
+            LinkRequest::Accept(accept) => {
+                Some(Box::pin(self.check_generation(group, accept.generation, deadline)).await?)
             }
-        }
+            _ => None,
+        };
+        let mut delivery = None;
         let permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
+            if self.deferrals.must_wait(group, &header.sender) {
+                return Ok(LinkResponse::Answers(Vec::new()));
+            }
             // Truncating is safe, because the outbox relay resends unanswered messages.
             let max_commands = self.batch_limit(group);
             commands.truncate(max_commands);
             header.span.digests.truncate(max_commands);
+            delivery = Some((header.sender.clone(), commands.len()));
             let work = Work {
                 group,
                 count: commands.len(),
@@ -281,21 +283,55 @@ impl RelayExecutor {
             true => entry.with_priority(),
             false => entry,
         };
-        let event = |waiter| Event::ProposeHost {
-            group,
-            entry,
-            waiter: Some(waiter),
+        let event = |waiter| match seen {
+            Some(seen) => Event::ProposeRevision {
+                group,
+                entry,
+                seen,
+                waiter,
+            },
+            None => Event::ProposeHost {
+                group,
+                entry,
+                waiter: Some(waiter),
+            },
         };
         let answer = self.inbox.request_raw(deadline, event).await?;
         let response = LinkResponse::of(&answer);
         if let Some(permit) = permit.filter(|_| response.is_some()) {
             permit.committed();
         }
+        if let (Some((sender, count)), Some(LinkResponse::Answers(answers))) = (delivery, &response)
+        {
+            self.deferrals.record(group, sender, answers.len() < count);
+        }
         response.ok_or_else(|| {
             from_answer(answer)
                 .err()
                 .unwrap_or_else(|| FailureKind::Nonsense.into())
         })
+    }
+
+    /// Fails unless a link to `group` has this generation. Returns a log position that precedes the check, so that the
+    /// proposal can be refused if a restore has followed.
+    ///
+    /// A restore renews its links' generations. An `Accept` from before the restore would make the restored receiver
+    /// forget outcomes that the restored sender still needs.
+    async fn check_generation(
+        &self,
+        group: GroupId,
+        generation: u64,
+        deadline: Instant,
+    ) -> Result<LogId, Failure> {
+        let term = self.cluster.leaders.term(group);
+        let term = term.ok_or(FailureKind::NotLeader)?;
+        let index = self.replicas.confirm_lead(group, deadline).await?;
+        self.router.catch_up(deadline).await?;
+        let directory = self.cluster.directory();
+        match directory.has_incoming_generation(group, generation) {
+            true => Ok(LogId { term, index }),
+            false => Err(route_changed()),
+        }
     }
 
     /// Fails unless this node leads the fsm and the fsm is running. Otherwise a link entry would have no effect, or
