@@ -18,7 +18,7 @@ test("a dialog does not undo a newer change of the schedule", async (t) => {
   await ui.press("Edit");
   await cluster.run("backup schedule --keep 30", directory);
   await ui.press("Save");
-  await ui.sees("has changed since this dialog was opened");
+  await ui.sees("has changed this setting");
   assert.equal((await cluster.get("/v1/backups")).schedule.keep, 30);
 });
 

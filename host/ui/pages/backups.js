@@ -5,7 +5,7 @@ import { LONG_TIMEOUT, get, send } from "../core/api.js";
 import { shellQuote } from "../core/curl.js";
 import { h } from "../core/dom.js";
 import { NONE, bytes, pluralize, duration, nodeName, relative, integer } from "../core/format.js";
-import { stringify } from "../core/json.js";
+import { sha256 } from "../core/sha256.js";
 import { badge, card, empty, definitionList, heading, notice, time } from "../parts/blocks.js";
 import { confirmDialog, button, choice, copyable, field, select, infoDialog, toast } from "../parts/controls.js";
 import { live } from "../parts/live.js";
@@ -133,15 +133,14 @@ function pruningConsent({ pruning_suspended }, label) {
 }
 
 /**
- * Throws if a dialog is out of date. Saving it could lower the retention or resume pruning, and so delete backups.
+ * Returns the headers that make the node refuse an outdated dialog. Saving it could lower the retention or resume
+ * pruning, and so delete backups.
  * @param {Backups} shown
  */
-async function requireUnchanged(shown) {
-  /** @param {Backups} backups */
-  const settings = ({ schedule, pruning_suspended }) => stringify({ schedule, pruning_suspended });
-  if (settings(await get("/v1/backups")) !== settings(shown)) {
-    throw new Error("The schedule or its pruning has changed since this dialog was opened. Cancel, and open it again.");
-  }
+function unlessChanged({ schedule, pruning_suspended }) {
+  const fields = Object.entries({ ...schedule, pruning_suspended }).filter(([, value]) => value);
+  const entries = fields.map(([name, value]) => `${name}=${value}`);
+  return { "Coracle-Expected": schedule ? sha256(new TextEncoder().encode(entries.sort().join(","))) : "none" };
 }
 
 /** @param {Backups} backups */
@@ -166,12 +165,11 @@ function edit(backups) {
   confirmDialog("Backup schedule", fields, "Save", async () => {
     const every_seconds = every.valueAsNumber * Number(unit.value);
     const wanted = { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, key_file: key.value.trim() || null };
-    await requireUnchanged(backups);
     await send(
       "PUT",
       "/v1/backups/schedule",
       { ...wanted, verify_every_seconds: schedule?.verify_every_seconds },
-      LONG_TIMEOUT,
+      { ...LONG_TIMEOUT, headers: unlessChanged(backups) },
     );
     return "Saved the schedule.";
   });
@@ -184,8 +182,7 @@ function stop(backups) {
     pruningConsent(backups, "Let the next schedule delete older backups"),
   ];
   const act = async () => {
-    await requireUnchanged(backups);
-    await send("DELETE", "/v1/backups/schedule");
+    await send("DELETE", "/v1/backups/schedule", undefined, { headers: unlessChanged(backups) });
     return "Stopped the schedule.";
   };
   confirmDialog("Stop the schedule?", body, "Stop", act, { danger: true });

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::{DigestHex, HookHosts, ReplicaRule};
+use crate::{BackupStatus, DigestHex, HookHosts, ReplicaRule};
 
 /// The value that a setting must still have for a request to replace it, sent as the header `Coracle-Expected`.
 ///
@@ -15,7 +15,7 @@ use crate::{DigestHex, HookHosts, ReplicaRule};
 pub struct Expected(Option<DigestHex>);
 
 impl Expected {
-    /// Expects that the tenant does not exist.
+    /// Expects that the tenant or the backup schedule does not exist.
     pub const ABSENT: Self = Self(None);
 
     /// Expects a tenant with these quotas.
@@ -41,6 +41,29 @@ impl Expected {
                 .into_iter()
                 .filter_map(|(name, value)| Some(format!("{name}={}", value?))),
         )
+    }
+
+    /// Expects the backup schedule of this status, and that pruning is or is not suspended as in the status.
+    pub fn backup_schedule(status: &BackupStatus) -> Self {
+        let Some(schedule) = &status.schedule else {
+            return Self::ABSENT;
+        };
+        let entries = [
+            Some(format!("to={}", schedule.to)),
+            Some(format!("every_seconds={}", schedule.every_seconds)),
+            Some(format!("keep={}", schedule.keep)),
+            schedule
+                .key_file
+                .as_ref()
+                .map(|file| format!("key_file={file}")),
+            schedule
+                .verify_every_seconds
+                .map(|seconds| format!("verify_every_seconds={seconds}")),
+            status
+                .pruning_suspended
+                .then(|| "pruning_suspended=true".into()),
+        ];
+        Self::entries(entries.into_iter().flatten())
     }
 
     /// Hashes the entries, because a full list of hosts would not fit into a header.

@@ -4,12 +4,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use coracle_client::{BackupSchedule, BackupStatus};
+use coracle_client::{BackupSchedule, BackupStatus, Client, Expected};
 use coracle_contract::printable;
 use indicatif::HumanBytes;
 
 use crate::times::{format_timestamp, lifetime, span};
-use crate::{Failure, Global, console};
+use crate::{Failure, Global, conditional, console};
 
 const DEFAULT_KEEP: u32 = 7;
 
@@ -55,21 +55,7 @@ impl Schedule {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         let status = match &self.location {
-            Some(to) => {
-                let keep = if let Some(keep) = self.keep {
-                    keep.get()
-                } else {
-                    // The first run starts immediately and prunes, so a forgotten `--keep` must not lower the
-                    // retention.
-                    let present = client.backup_status().await?.schedule;
-                    present.map_or(DEFAULT_KEEP, |schedule| schedule.keep.max(DEFAULT_KEEP))
-                };
-                let mut schedule = BackupSchedule::new(to, self.every.as_secs(), keep);
-                schedule.key_file.clone_from(&self.key);
-                schedule.verify_every_seconds =
-                    self.verify_every.map(|interval| interval.as_secs());
-                client.set_backup_schedule(&schedule).await?
-            }
+            Some(to) => self.set(&client, to).await?,
             None if self.now => client.run_backup_schedule().await?,
             None => client.end_backup_schedule().await?,
         };
@@ -81,6 +67,30 @@ impl Schedule {
             false => "a backup is starting: run `coracle backup status` to see the result",
         });
         Ok(())
+    }
+
+    async fn set(&self, client: &Client, to: &str) -> Result<BackupStatus, Failure> {
+        let schedule = |keep| {
+            let mut schedule = BackupSchedule::new(to, self.every.as_secs(), keep);
+            schedule.key_file.clone_from(&self.key);
+            schedule.verify_every_seconds = self.verify_every.map(|interval| interval.as_secs());
+            schedule
+        };
+        if let Some(keep) = self.keep {
+            return Ok(client.set_backup_schedule(&schedule(keep.get())).await?);
+        }
+        // The first run starts immediately and prunes, so a forgotten `--keep` must not lower the retention.
+        conditional::retry(async || {
+            let status = client.backup_status().await?;
+            let expected = Expected::backup_schedule(&status);
+            let keep = status
+                .schedule
+                .map_or(DEFAULT_KEEP, |present| present.keep.max(DEFAULT_KEEP));
+            Ok(client
+                .set_backup_schedule_if(&schedule(keep), expected)
+                .await)
+        })
+        .await
     }
 }
 

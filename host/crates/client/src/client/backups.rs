@@ -14,7 +14,7 @@ use super::send::Call;
 use super::{Client, ClientError, fsm_path};
 use crate::{BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo, check_fsm_name};
 
-const SCHEDULE: &str = "/v1/backups/schedule";
+pub(super) const SCHEDULE: &str = "/v1/backups/schedule";
 
 impl Client {
     /// Returns the backup schedule and its recent runs. Works without a leader.

@@ -5,10 +5,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use super::backups::SCHEDULE;
 use super::placement::tenant_path;
 use super::send::Call;
 use super::{Client, ClientError};
-use crate::{ClusterPlacement, Expected, HookHosts, ReplicaRule, SetTenant, TenantInfo, header};
+use crate::{
+    BackupSchedule, BackupStatus, ClusterPlacement, Expected, HookHosts, ReplicaRule, SetTenant,
+    TenantInfo, header,
+};
 
 impl Client {
     /// Like [`set_tenant`](Self::set_tenant), if the setting has the `expected` value.
@@ -79,6 +83,20 @@ impl Client {
     ) -> Result<ClusterPlacement, ClientError> {
         let call = self.placement_call(tenant_path(tenant)? + "/placement");
         self.send_if(call, &rule, expected).await
+    }
+
+    /// Like [`set_backup_schedule`](Self::set_backup_schedule), if the setting has the `expected` value.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`] and [`Expected`].
+    pub async fn set_backup_schedule_if(
+        &self,
+        schedule: &BackupSchedule,
+        expected: Expected,
+    ) -> Result<BackupStatus, ClientError> {
+        let call = Call::new(Method::PUT, SCHEDULE.into(), self.inner.admin_timeout);
+        self.send_if(call, schedule, expected).await
     }
 
     fn placement_call(&self, path: String) -> Call {

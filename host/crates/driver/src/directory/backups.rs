@@ -9,6 +9,7 @@ use coracle_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::recoveries::Recoveries;
+use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
 use super::verification::{DEFAULT_VERIFY_SECONDS, Verification, Verified};
 
@@ -26,6 +27,37 @@ pub struct BackupSchedule {
     pub keep: NonZeroU32,
     /// The path of the key file on every node.
     pub key_file: Option<String>,
+}
+
+/// Everything that setting or removing the schedule replaces.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleSetting {
+    pub schedule: Option<BackupSchedule>,
+    pub verify_every_seconds: u64,
+    pub is_pruning_suspended: bool,
+}
+
+impl ScheduleSetting {
+    /// Returns the directory's current setting.
+    pub fn of(state: &DirectoryState) -> Self {
+        Self::from_parts(
+            state.backups.as_ref(),
+            state.verification,
+            &state.recoveries,
+        )
+    }
+
+    fn from_parts(
+        backups: Option<&Backups>,
+        verification: Option<Verification>,
+        recoveries: &Recoveries,
+    ) -> Self {
+        Self {
+            schedule: backups.map(|backups| backups.schedule.clone()),
+            verify_every_seconds: Verification::or_default(verification).every_seconds,
+            is_pruning_suspended: recoveries.needs_backup_review,
+        }
+    }
 }
 
 /// The result of a run, which may include both a backup and an error.
@@ -87,6 +119,13 @@ pub enum BackupStep {
     SetVerified(BackupSchedule, u64),
     /// Records the verification result of the run that began at this index. Requires the feature `verified-backups`.
     Verified(Index, Verified),
+    /// Like `Set` or `SetVerified`, unless the setting has changed since it was read. Requires the feature
+    /// `contention`.
+    SetIf {
+        expected: Box<ScheduleSetting>,
+        schedule: Option<BackupSchedule>,
+        verify_every_seconds: Option<u64>,
+    },
 }
 
 impl Backups {
@@ -155,6 +194,30 @@ impl<'a> BackupRecorder<'a> {
             (BackupStep::SetVerified(schedule, every), _) => {
                 self.set_schedule(time, Some(schedule), Some(every));
             }
+            (
+                BackupStep::SetIf {
+                    expected,
+                    schedule,
+                    verify_every_seconds,
+                },
+                _,
+            ) => {
+                let current = ScheduleSetting::from_parts(
+                    self.backups.as_ref(),
+                    *self.verification,
+                    self.recoveries,
+                );
+                let wanted = ScheduleSetting {
+                    schedule,
+                    verify_every_seconds: verify_every_seconds.unwrap_or(DEFAULT_VERIFY_SECONDS),
+                    is_pruning_suspended: false,
+                };
+                // A node resends a command whose reply is lost, and then finds the wanted setting.
+                if current != *expected && current != wanted {
+                    return Err(Refusal::SettingChanged);
+                }
+                self.set_schedule(time, wanted.schedule, verify_every_seconds);
+            }
             (BackupStep::Want, Some(backups)) => backups.is_wanted = true,
             (BackupStep::Begin(node), Some(backups)) => {
                 (backups.running, backups.is_wanted) =
@@ -203,6 +266,7 @@ impl<'a> BackupRecorder<'a> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use super::super::DirectoryCommand;
     use super::*;
 
     pub(in super::super) fn hourly() -> BackupStep {
@@ -255,6 +319,52 @@ pub(super) mod tests {
         let good = run(state, 200_000, None);
         assert_eq!((good.failures, good.age(200_010)), (0, 10));
         assert_eq!(good.due(7), 7, "the time was brought back");
+    }
+
+    fn set_if(expected: &ScheduleSetting, keep: u32) -> DirectoryCommand {
+        let schedule = NonZeroU32::new(keep).map(|keep| BackupSchedule {
+            to: "/saved".into(),
+            every_seconds: 60,
+            keep,
+            key_file: None,
+        });
+        DirectoryCommand::Backups(BackupStep::SetIf {
+            expected: Box::new(expected.clone()),
+            schedule,
+            verify_every_seconds: None,
+        })
+    }
+
+    #[test]
+    fn a_conditional_change_undoes_neither_another_change_nor_a_suspension() {
+        let mut state = DirectoryState::default();
+        let (none, changed) = (ScheduleSetting::of(&state), Some(Refusal::SettingChanged));
+        for (keep, refusal) in [
+            (30, None),
+            (30, None),
+            (3, changed.clone()),
+            (0, changed.clone()),
+        ] {
+            assert_eq!(state.apply(1, 0, set_if(&none, keep)).err(), refusal);
+        }
+        let before = ScheduleSetting::of(&state);
+        state.recoveries.needs_backup_review = true;
+        assert_eq!(state.apply(2, 0, set_if(&before, 30)).err(), changed);
+        let suspended = ScheduleSetting::of(&state);
+        assert!(suspended.is_pruning_suspended);
+        state.apply(3, 0, set_if(&suspended, 0)).unwrap();
+        assert_eq!(ScheduleSetting::of(&state), none);
+    }
+
+    #[test]
+    fn a_conditional_change_has_its_golden_bytes() {
+        let none = ScheduleSetting::of(&DirectoryState::default());
+        coracle_golden::check(
+            "golden/directory-conditional-schedule.v1.hex",
+            &[("set", set_if(&none, 3))],
+            DirectoryCommand::encode,
+            |bytes| DirectoryCommand::decode(bytes).expect("a command"),
+        );
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub use audit_records::{AuditRecords, MAX_AUDIT_RECORDS};
 pub use authority::{Authorities, AuthorityStep};
 pub use backups::{
     BackupOutcome, BackupRun, BackupSchedule, BackupStart, BackupStep, Backups, MAX_BACKUP_RUNS,
+    ScheduleSetting,
 };
 pub use command::DirectoryCommand;
 pub use fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_backup::Inventory;
-use coracle_client::{BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo};
+use coracle_client::{BackupOf, BackupSchedule, BackupStatus, DigestHex, Expected, PluginInfo};
 use futures_util::stream::BoxStream;
 use tokio::time::Instant;
 
@@ -74,6 +74,16 @@ pub trait BackupService: Send + Sync {
 
     /// Ends the schedule.
     fn end_schedule(self: Arc<Self>, deadline: Instant) -> Future<BackupStatus> {
+        not_served()
+    }
+
+    /// Sets or ends the schedule, if the setting has the `expected` value.
+    fn replace_schedule_if(
+        self: Arc<Self>,
+        schedule: Option<BackupSchedule>,
+        expected: Expected,
+        deadline: Instant,
+    ) -> Future<BackupStatus> {
         not_served()
     }
 

@@ -420,6 +420,8 @@ impl BackupService for Services {
         fn set_schedule(schedule: BackupSchedule, deadline: Instant) -> BackupStatus
             = schedules.set(schedule, deadline);
         fn end_schedule(deadline: Instant) -> BackupStatus = schedules.end(deadline);
+        fn replace_schedule_if(schedule: Option<BackupSchedule>, expected: Expected, deadline: Instant) -> BackupStatus
+            = schedules.replace_if(schedule, expected, deadline);
         fn run_schedule(deadline: Instant) -> BackupStatus = schedules.request_run(deadline);
     }
 

@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use coracle_client::{BackupSchedule, Expected, exact_code};
 use coracle_it::Cluster;
 use serde_json::json;
 
@@ -72,6 +73,44 @@ fn concurrent_changes_of_a_setting_are_all_kept() {
         assert_eq!([rule.min, rule.replicas, rule.max], [1, 2, 3].map(Some));
     }
     assert_eq!(shown.replace_after_seconds, Some(3600));
+}
+
+#[test]
+fn only_one_of_several_changes_of_the_same_backup_schedule_succeeds() {
+    let cluster = Cluster::start(1);
+    ok(&cluster, "feature use contention");
+    let (client, to) = (cluster.client(), cluster.folder().join("backups"));
+    ok(
+        &cluster,
+        &format!("backup schedule {} --keep 30", to.display()),
+    );
+    for keeps in [1..6, 6..11] {
+        let expected = Expected::backup_schedule(&cluster.run(client.backup_status()).unwrap());
+        let changes = Vec::from_iter(keeps.clone().map(|keep| {
+            let (client, schedule) = (
+                client.clone(),
+                BackupSchedule::new(to.to_str().unwrap(), 3600, keep),
+            );
+            let change = async move { client.set_backup_schedule_if(&schedule, expected).await };
+            cluster.runtime().spawn(change)
+        }));
+        let results = Vec::from_iter(
+            changes
+                .into_iter()
+                .map(|change| cluster.run(change).unwrap()),
+        );
+
+        let saved = cluster
+            .run(client.backup_status())
+            .unwrap()
+            .schedule
+            .unwrap();
+        for (keep, result) in keeps.zip(results) {
+            let code = result.as_ref().err().map(|error| error.exact_code());
+            let refusal = (keep != saved.keep).then_some(Some(exact_code::SETTING_CHANGED));
+            assert_eq!(code, refusal, "{result:?}");
+        }
+    }
 }
 
 #[test]

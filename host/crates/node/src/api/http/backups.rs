@@ -14,7 +14,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_backup::Inventory;
 use coracle_client::{
-    BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo, check_fsm_name,
+    BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo, check_fsm_name, header,
 };
 use coracle_driver::directory::Scope;
 use futures_util::StreamExt as _;
@@ -46,6 +46,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "setBackupSchedule",
             "Sets the schedule for automatic backups. The first backup starts immediately.",
         )
+        .headers(&[header::EXPECTED])
         .json_body::<BackupSchedule>()
         .json_response::<BackupStatus>(),
         delete(
@@ -55,6 +56,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "endBackupSchedule",
             "Removes the backup schedule. Existing backups are kept.",
         )
+        .headers(&[header::EXPECTED])
         .json_response::<BackupStatus>(),
         post(
             CLUSTER_ADMIN,
@@ -117,16 +119,21 @@ async fn set(State(api): State<Api>, headers: HeaderMap, body: Bytes) -> Status 
             "invalid request body: unknown field {name:?}"
         )));
     }
-    let set = api
-        .service()
-        .backups()
-        .set_schedule(schedule, time.deadline());
+    let backups = api.service().backups();
+    let set = match request::expected(&headers)? {
+        Some(expected) => backups.replace_schedule_if(Some(schedule), expected, time.deadline()),
+        None => backups.set_schedule(schedule, time.deadline()),
+    };
     time.act(set).await.map(Json)
 }
 
 async fn end(State(api): State<Api>, headers: HeaderMap) -> Status {
     let time = api.time(&headers)?;
-    let ended = api.service().backups().end_schedule(time.deadline());
+    let backups = api.service().backups();
+    let ended = match request::expected(&headers)? {
+        Some(expected) => backups.replace_schedule_if(None, expected, time.deadline()),
+        None => backups.end_schedule(time.deadline()),
+    };
     time.act(ended).await.map(Json)
 }
 

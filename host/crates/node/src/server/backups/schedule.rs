@@ -5,8 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_backup::{Key, Location, Repository};
-use coracle_client::{BackupRun, BackupSchedule, BackupStatus, Code};
-use coracle_driver::directory::{self, BackupStep, DirectoryCommand, Verification};
+use coracle_client::{BackupRun, BackupSchedule, BackupStatus, Code, Expected};
+use coracle_driver::directory::{
+    self, BackupStep, DirectoryCommand, DirectoryState, Refusal, ScheduleSetting, Verification,
+};
 use coracle_driver::features::Feature;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::Instant;
@@ -17,6 +19,7 @@ use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::features::Features;
 use crate::server::router::Router;
+use crate::server::rpc::{Failure, FailureKind};
 
 /// The longest interval: a year.
 const MAX_EVERY_SECONDS: u64 = 366 * 24 * 60 * 60;
@@ -62,6 +65,55 @@ impl Schedules {
         deadline: Instant,
     ) -> Result<BackupStatus, ApiError> {
         let verify_every = wanted.verify_every_seconds;
+        let schedule = self.prepare(wanted, deadline).await?;
+        self.record(unconditional(Some(schedule), verify_every), deadline)
+            .await
+    }
+
+    /// Sets or ends the schedule, unless it differs from `expected`. With the feature `contention`, the directory
+    /// repeats the comparison when it applies the change.
+    pub(crate) async fn replace_if(
+        &self,
+        wanted: Option<BackupSchedule>,
+        expected: Expected,
+        deadline: Instant,
+    ) -> Result<BackupStatus, ApiError> {
+        let changed = || Failure::from(FailureKind::Directory(Refusal::SettingChanged));
+        self.router.catch_up(deadline).await?;
+        let before = self.cluster.directory();
+        if Expected::backup_schedule(&self.status_of(&before)) != expected {
+            return Err(changed().into());
+        }
+        let verify_every_seconds = wanted
+            .as_ref()
+            .and_then(|wanted| wanted.verify_every_seconds);
+        let schedule = match wanted {
+            Some(wanted) => Some(self.prepare(wanted, deadline).await?),
+            None if before.backups.is_none() => return Ok(self.status_of(&before)),
+            None => None,
+        };
+        let expected = Box::new(ScheduleSetting::of(&before));
+        let step = if self.router.uses(Feature::Contention, deadline).await? {
+            BackupStep::SetIf {
+                expected,
+                schedule,
+                verify_every_seconds,
+            }
+        } else if ScheduleSetting::of(&self.cluster.directory()) == *expected {
+            unconditional(schedule, verify_every_seconds)
+        } else {
+            return Err(changed().into());
+        };
+        self.record(step, deadline).await
+    }
+
+    /// Checks that this node can use the schedule, and enables the features that it needs.
+    async fn prepare(
+        &self,
+        wanted: BackupSchedule,
+        deadline: Instant,
+    ) -> Result<directory::BackupSchedule, ApiError> {
+        let has_verify_interval = wanted.verify_every_seconds.is_some();
         let schedule = validate_schedule(wanted)?;
         let node = self.cluster.node;
         open(&schedule)
@@ -71,16 +123,12 @@ impl Schedules {
             .use_feature_soon(Feature::Backups, deadline)
             .await?;
         self.features.prepare_restores(deadline).await;
-        let step = match verify_every {
-            Some(every) => {
-                self.features
-                    .use_feature_soon(Feature::VerifiedBackups, deadline)
-                    .await?;
-                BackupStep::SetVerified(schedule, every)
-            }
-            None => BackupStep::Set(Some(schedule)),
-        };
-        self.record(step, deadline).await
+        if has_verify_interval {
+            self.features
+                .use_feature_soon(Feature::VerifiedBackups, deadline)
+                .await?;
+        }
+        Ok(schedule)
     }
 
     pub(crate) async fn end(&self, deadline: Instant) -> Result<BackupStatus, ApiError> {
@@ -108,7 +156,11 @@ impl Schedules {
 
     /// Returns the status from the local copy of the directory, so it works without a leader.
     pub(crate) fn status(&self) -> BackupStatus {
-        let (directory, mut status) = (self.cluster.directory(), BackupStatus::default());
+        self.status_of(&self.cluster.directory())
+    }
+
+    fn status_of(&self, directory: &DirectoryState) -> BackupStatus {
+        let mut status = BackupStatus::default();
         let Some(backups) = &directory.backups else {
             return status;
         };
@@ -119,7 +171,7 @@ impl Schedules {
             let Verification {
                 every_seconds,
                 found,
-            } = Verification::of(&directory);
+            } = Verification::of(directory);
             schedule.verify_every_seconds = Some(every_seconds);
             status.verified_age_seconds = found.time.map(|time| now.saturating_sub(time));
             (status.hurt, status.may_not_delete) = (found.hurt, found.may_not_delete);
@@ -132,6 +184,16 @@ impl Schedules {
         status.failures = backups.failures;
         status.runs = backups.runs.iter().map(run_to_api).collect();
         status
+    }
+}
+
+fn unconditional(
+    schedule: Option<directory::BackupSchedule>,
+    verify_every: Option<u64>,
+) -> BackupStep {
+    match (schedule, verify_every) {
+        (Some(schedule), Some(every)) => BackupStep::SetVerified(schedule, every),
+        (schedule, _) => BackupStep::Set(schedule),
     }
 }
 
