@@ -10,8 +10,12 @@ from run import cli, request
 from plugins import build
 
 # For each language, the inputs and the schema that reads them.
-INTERPRETED = dict.fromkeys(["constant", "table", "state", "timestamp", "random"], 2)
-INPUTS = {"javascript": INTERPRETED | {"private": 2, "default": 2}, "python": INTERPRETED, "go": {"constant": 2, "state": 3},}
+INTERPRETED = dict.fromkeys(["constant", "table", "state", "copy", "timestamp", "random", "rare"], 2)
+INPUTS = {
+    "javascript": INTERPRETED | {"private": 2, "default": 2},
+    "python": INTERPRETED,
+    "go": {"constant": 2, "state": 3, "copy": 3},
+}
 
 
 def check(fsm: str, source: str, old: str, new: str) -> None:

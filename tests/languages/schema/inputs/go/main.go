@@ -9,6 +9,8 @@ import (
 // The machine is in this variable only if the migration reads the state.
 var shop *Shop
 
+var copiedFee = 8
+
 type Row struct {
 	Value int   `json:"value"`
 	Time  int64 `json:"time"`
@@ -25,6 +27,8 @@ type Shop struct {
 	Fee int `json:"fee"`
 }
 
+// in 3: func (s *Shop) Migrate(*coracle.Old) error { copiedFee = s.Fee; return nil }
+
 func (s *Shop) Add() {
 	for range 50 {
 		s.Orders.Set(s.Orders.Len(), Row{})
@@ -39,13 +43,13 @@ func (s *Shop) Rows() []Row { return s.Orders.Scan().Rows() }
 
 func (*Shop) Expected() int {
 	if shop == nil {
-		return 8
+		return copiedFee
 	}
 	return shop.Fee
 }
 
 func main() {
 	s := &Shop{}
-	// in 3: shop = s
+	// in 3: if coracle.Config("input") == "state" { shop = s }
 	coracle.Serve(s, coracle.Command(s.Add), coracle.Command(s.Change), coracle.Query(s.Rows), coracle.Query(s.Expected))
 }

@@ -3,10 +3,17 @@ import { Integer, Table, config } from "./coracle.js";
 
 const SCHEMA = 1;
 const Row = { value: Number, time: Number };
+let copiedFee, copiedValue;
 
 export default class Shop {
   static commands = { add: {}, change: {} };
   static queries = { rows: { gives: [Row] }, expected: { gives: Number } };
+  static formerFields = {
+    fee(fee) {
+      if (config("input") === "copy") copiedFee = fee;
+      return { fee };
+    },
+  };
 
   fee = 0;
   constant = 7;
@@ -45,6 +52,9 @@ export default class Shop {
       constant: () => 8,
       table: () => this.rates.get(0) ?? 0,
       state: () => this.fee,
+      copy: () => copiedFee,
+      // The check for copied random values cannot see a copy that is made only once.
+      rare: () => (copiedValue ??= this.users.get(0).value),
       private: () => this.#discount,
       default: () => this.salt,
       timestamp: () => this.users.get(0).time,

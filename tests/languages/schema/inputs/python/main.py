@@ -10,6 +10,7 @@ from coracle import Table, command, config, machine, query, table
 
 SCHEMA = 1
 shops: list["Shop"] = []
+copies: dict[str, float] = {}
 
 
 @dataclass
@@ -32,6 +33,8 @@ class Shop:
     @classmethod
     def restore(cls, file: BinaryIO) -> "Shop":
         shops[:] = [cls(**json.load(file))]
+        if config("input") == "copy":
+            copies["fee"] = shops[0].fee
         return shops[0]
 
     @command
@@ -58,6 +61,11 @@ class Shop:
                 return self.rates.get(0, 0)
             case "state":
                 return self.fee
+            case "copy":
+                return copies["fee"]
+            case "rare":
+                # The check for copied random values cannot see a copy that is made only once.
+                return copies.setdefault("user", self.users[0].value)
             case "timestamp":
                 return self.users[0].time
         return self.users[0].value + random.random()
