@@ -39,7 +39,7 @@ async fn answer(connection: TcpStream, status: u16, body: String) {
         .unwrap()
         .is_some_and(|line| !line.is_empty())
     {}
-    let media = if status == 200 {
+    let media = if status == 200 || !body.contains("outcome") {
         "json"
     } else {
         "problem+json"
@@ -61,6 +61,16 @@ fn problem(status: u16, outcome: &str, retryable: bool) -> Value {
         "type": "about:blank", "title": "frozen", "status": status, "detail": "why", "code": "frozen",
         "outcome": outcome, "retryable": retryable, "since": [1],
     })
+}
+
+#[tokio::test]
+async fn only_a_failed_probe_is_a_result_with_status_503() {
+    let node = saying(503, json!({"ok": false, "checks": []})).await;
+    assert!(!node.ready().await.unwrap().ok);
+
+    let gateway = saying(503, json!({"message": "no healthy upstream"})).await;
+    let lost = gateway.metrics().await.unwrap_err();
+    assert!(matches!(lost, ClientError::NoAnswer(_)), "{lost}");
 }
 
 #[tokio::test]

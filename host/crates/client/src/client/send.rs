@@ -16,7 +16,7 @@ use super::collect::collect;
 use super::retry::{Failed, GRACE, RetryState};
 use super::waiter::LONG_POLL_TIMEOUT;
 use super::{Client, Inner, header_number};
-use crate::{AttemptError, ClientError, Endpoint, Outcome, Problem, header};
+use crate::{AttemptError, ClientError, Endpoint, Outcome, Probe, Problem, header};
 
 /// The maximum size of a response.
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 20;
@@ -343,9 +343,9 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
             }),
         });
     }
-    // A failed readiness probe returns 503 with an ordinary JSON body.
-    let is_json = media_type.is_some_and(|media_type| media_type.starts_with("application/json"));
-    let probe = parts.status == StatusCode::SERVICE_UNAVAILABLE && is_json;
+    // A failed readiness probe returns 503 with a JSON body. So do many gateways, whose body is not a probe.
+    let probe = parts.status == StatusCode::SERVICE_UNAVAILABLE
+        && serde_json::from_slice::<Probe>(&body).is_ok();
     if !parts.status.is_success() && !probe {
         let attempt = AttemptError {
             endpoint: endpoint.clone(),
