@@ -293,6 +293,11 @@ func (c *Client) sendWithRetries(ctx context.Context, a attempt) attemptResult {
 			a.headers["Coracle-Wait"], a.held = duration(min(rest, maxNodeWait)), min(rest, waitSlice)
 		}
 		resp := c.send(ctx, a)
+		// A proxy may send its own page with status 200. A node's reply to a call always has a log index.
+		if resp.problem == nil && a.method == http.MethodPost && resp.header.Get("Coracle-Index") == "" {
+			resp.problem = readProblem(resp.body, resp.status)
+			c.nodes.markFailed(a.endpoint)
+		}
 		p := resp.problem
 		if p == nil {
 			c.nodes.recordLeader(a, resp.number("Coracle-Leader"))

@@ -77,6 +77,9 @@ func (c *Client) CreateFsmWithReplicas(
 			resp.status < http.StatusInternalServerError
 		return info, p.err(resp.inDoubt && !isRefused)
 	}
+	if p := requireMember(resp.body, "name"); p != nil {
+		return info, p.err(true)
+	}
 	err = decode(resp.body, 0, &info)
 	return info, err
 }
@@ -86,6 +89,9 @@ func (c *Client) ListFsms(ctx context.Context) ([]FsmInfo, error) {
 	resp := c.sendWithRetries(ctx, attempt{path: "/v1/fsms", deadline: time.Now().Add(c.timeout)})
 	if resp.problem != nil {
 		return nil, resp.problem.err(false)
+	}
+	if p := requireMember(resp.body, "fsms"); p != nil {
+		return nil, p.err(false)
 	}
 	var list struct{ Fsms []FsmInfo }
 	err := decode(resp.body, 0, &list)
@@ -100,5 +106,18 @@ func (c *Client) RemoveFsm(ctx context.Context, name string) error {
 	if p := resp.problem; p != nil && (p.code != "not-found" || !resp.inDoubt) {
 		return p.err(resp.inDoubt)
 	}
+	if p := requireMember(resp.body, "name"); p != nil && resp.problem == nil {
+		return p.err(true)
+	}
 	return nil
+}
+
+// requireMember returns a problem unless body is a JSON object with this member. A proxy may send its own page with
+// status 200.
+func requireMember(body []byte, name string) *problem {
+	var members map[string]json.RawMessage
+	if json.Unmarshal(body, &members) == nil && members[name] != nil {
+		return nil
+	}
+	return &problem{code: "bad-reply", detail: fmt.Sprintf("the response is not from a Coracle node: %.80q", body)}
 }

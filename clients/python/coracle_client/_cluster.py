@@ -224,6 +224,9 @@ class Cluster:
             request = attempt()
             response = yield from self.attempt(request)
             problem = response.problem()
+            # A proxy may send its own page with status 200. A node's reply to a call always has a log index.
+            if problem is None and request.method == "POST" and "coracle-index" not in response.headers:
+                problem = Problem.read(response.body)
             if problem is None:
                 self.record_leader(request, response.number("coracle-leader"))
                 return response

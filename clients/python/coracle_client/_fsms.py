@@ -1,5 +1,6 @@
 """Creates, lists and removes fsms."""
 
+import contextlib
 import hashlib
 import json
 import os
@@ -11,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from ._cluster import Cluster, Flow, Response, fsm_path
-from ._errors import BadCall, CoracleError, NotApplied, Unknown
+from ._errors import REPEAT, BadCall, CoracleError, NotApplied, Problem, Unknown
 
 # The timeout in seconds for uploading a plugin and creating an fsm, including compilation.
 CREATE_TIMEOUT = 300.0
@@ -77,11 +78,18 @@ def listed(cluster: Cluster) -> Flow[list[FsmInfo]]:
 def remove(cluster: Cluster, name: str) -> Flow[None]:
     path, deadline = fsm_path(name), cluster.deadline()
     try:
-        yield from cluster.repeat(lambda: cluster.request(path, None, deadline, method="DELETE"), deadline, True)
+        response = yield from cluster.repeat(
+            lambda: cluster.request(path, None, deadline, method="DELETE"), deadline, True
+        )
     except Unknown as error:
         # "not-found" means that an earlier attempt removed the fsm, and its response was lost.
         if error.code != "not-found":
             raise
+        return
+    with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):
+        if json.loads(response.body)["name"]:
+            return
+    raise Problem("bad-reply", f"the response is not from a Coracle node: {response.body[:80]!r}").error(True, REPEAT)
 
 
 def _read(plugin: Plugin) -> tuple[str, bytes | None]:

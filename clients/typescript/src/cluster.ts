@@ -1,7 +1,7 @@
 // Node selection, member discovery and retries. Times are in milliseconds, measured by `performance.now`.
 
 import { isEndpoint, type Settings } from "./context.js";
-import { BadCall, CLOSED, errorOf, isFinalOutcome, type Problem, RETRY_HINT } from "./errors.js";
+import { BadCall, CLOSED, errorOf, isFinalOutcome, type Problem, readProblem, RETRY_HINT } from "./errors.js";
 import { type Attempt, Exchange, type Response, text } from "./exchange.js";
 import { Leaders } from "./leaders.js";
 import { type Transport, transportFor } from "./transport.js";
@@ -144,6 +144,12 @@ export class Cluster {
     while (!this.isClosed) {
       await this.discover(deadline, signal);
       const response = await this.send({ ...attempt, isUrgent });
+      // A proxy may send its own page with status 200. A node's reply to a call always has a log index.
+      const isCall = attempt.method === undefined && attempt.body !== undefined;
+      if (isCall && !response.problem && response.header("coracle-index") === undefined) {
+        response.problem = readProblem(text(response.body));
+        this.failOver(response.exchange.endpoint);
+      }
       const [{ problem }, now] = [response, performance.now()];
       this.recordLeader(attempt.fsm, Number(response.header("coracle-leader")), response.exchange.endpoint);
       if (!problem) return response;

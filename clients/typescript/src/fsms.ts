@@ -1,7 +1,7 @@
 // Creates, lists and removes fsms.
 
 import { type Cluster, fsmPath } from "./cluster.js";
-import { BadCall, CoracleError, NotApplied, Unknown } from "./errors.js";
+import { BadCall, CoracleError, errorOf, NotApplied, RETRY_HINT, Unknown } from "./errors.js";
 import { type Response, text } from "./exchange.js";
 import { toJson } from "./json.js";
 
@@ -57,6 +57,7 @@ export async function createFsm(cluster: Cluster, name: string, options: CreateF
     await put(`/v1/plugins/${digest}`, file, "wasm", false);
     return put(path, body, "json", true);
   });
+  if (!namesFsm(response)) throw new CoracleError(notFromNode(response), "bad-reply");
   return parseFsmInfos(response)[0];
 }
 
@@ -69,10 +70,11 @@ export async function listFsms(cluster: Cluster, signal?: AbortSignal): Promise<
 
 export async function removeFsm(cluster: Cluster, name: string, signal?: AbortSignal): Promise<void> {
   try {
-    await cluster.sendWithRetries(
+    const response = await cluster.sendWithRetries(
       { method: "DELETE", path: fsmPath(name), deadline: cluster.deadline(), signal },
       true,
     );
+    if (!namesFsm(response)) throw errorOf({ code: "bad-reply", detail: notFromNode(response) }, true, RETRY_HINT);
   } catch (error) {
     // "Not found" after a lost response means that the earlier attempt removed the fsm.
     if (!(error instanceof Unknown && isAbsent(error))) throw error;
@@ -95,13 +97,25 @@ async function readPlugin(
   }
 }
 
-function parseFsmInfos({ body }: Response, member?: string): FsmInfo[] {
+/** Distinguishes a node's response from a page that a proxy sends with status 200. */
+function namesFsm({ body }: Response): boolean {
   try {
-    const document = JSON.parse(text(body));
+    return typeof JSON.parse(text(body)).name === "string";
+  } catch {
+    return false;
+  }
+}
+
+function notFromNode({ body }: Response): string {
+  return `the response is not from a Coracle node: ${JSON.stringify(text(body.subarray(0, 80)))}`;
+}
+
+function parseFsmInfos(response: Response, member?: string): FsmInfo[] {
+  try {
+    const document = JSON.parse(text(response.body));
     const fsms: FsmInfo[] = member ? document[member] : [document];
     return fsms.map(({ name, plugin, config, limits, state }) => ({ name, plugin, config, limits, state }));
   } catch {
-    const shown = JSON.stringify(text(body.subarray(0, 80)));
-    throw new CoracleError(`the response is not from a Coracle node: ${shown}`, "bad-reply");
+    throw new CoracleError(notFromNode(response), "bad-reply");
   }
 }

@@ -27,6 +27,7 @@ class Handler(BaseHTTPRequestHandler):
     def respond(self, status, *lines):
         with contextlib.suppress(OSError):
             self.send_response(status)
+            self.send_header("Coracle-Index", 7)
             self.send_header("Content-Length", len(body := "\n".join(map(json.dumps, lines)).encode()))
             self.end_headers()
             self.wfile.write(body)

@@ -62,7 +62,9 @@ func slowLookup() {
 		go answerSlowly(server)
 		return client, nil
 	}}
-	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	node := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, _ *http.Request) {
+		answer.Header().Set("Coracle-Index", "1")
+	}))
 	defer node.Close()
 	defer ignoreConnections(node.Listener.Addr().(*net.TCPAddr).Port)()
 	endpoint := strings.Replace(node.URL, "127.0.0.1", "node.test", 1)

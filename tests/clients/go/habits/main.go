@@ -167,6 +167,7 @@ func forwarded() {
 		body, err := io.ReadAll(request.Body)
 		check(err)
 		time.Sleep(roundTrip)
+		answer.Header().Set("Coracle-Index", "1")
 		if !strings.HasSuffix(request.URL.Path, "/queries") {
 			return
 		}
