@@ -440,8 +440,52 @@ impl Revisions {
         let (status, spec) = found.ok_or(FailureKind::NotHosted)?;
         let replica = Replica::of(&status, spec.plugin, true);
         for step in settle(history, &replica, &self.artifacts.kept.marks(group)) {
-            self.record(group, step).await?;
+            self.record(group, start_probation(step, self.cluster.time.now()))
+                .await?;
         }
         Ok(())
+    }
+}
+
+/// Makes the probation of a settled upgrade start at `now`. The pending revision has the time before the switch, and a
+/// switch that converts rows or is interrupted can outlast the whole probation.
+fn start_probation(mut step: HistoryStep, now: u64) -> HistoryStep {
+    if let HistoryStep::End(revision) = &mut step
+        && revision.probation.is_some()
+    {
+        revision.time = now;
+    }
+    step
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_driver::directory::Probation;
+
+    use super::*;
+
+    #[test]
+    fn an_interrupted_switch_does_not_use_up_its_probation() {
+        let probation = Probation {
+            percent: 5,
+            min_calls: 20,
+            duration_ms: 1,
+            end: None,
+        };
+        for (probation, expected) in [(Some(probation), 900), (None, 100)] {
+            let upgrade = |time| {
+                HistoryStep::End(Revision {
+                    index: 7,
+                    time,
+                    by: Author::Unknown,
+                    kind: RevisionKind::Upgrade,
+                    from: Digest([1; 32]),
+                    to: Digest([2; 32]),
+                    probation: probation.clone(),
+                    dropped: Vec::new(),
+                })
+            };
+            assert_eq!(start_probation(upgrade(100), 900), upgrade(expected));
+        }
     }
 }
