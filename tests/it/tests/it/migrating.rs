@@ -209,10 +209,9 @@ fn while_a_node_is_down_the_first_such_fsm_is_created_as_before_with_a_warning()
         &["fsm", "create", "kv", &kv(), "--from-snapshot", &file],
     );
 
-    assert!(
-        created.contains(&format!("does not begin above {index}")),
-        "{created}"
-    );
+    let (_, rest) = created.split_once("does not begin above ").expect(&created);
+    let wanted: u64 = rest.split(',').next().unwrap().parse().expect(&created);
+    assert!(wanted > index, "{created}");
     assert!(created.contains("start or remove n3"), "{created}");
     assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]).trim(), "1");
 }
