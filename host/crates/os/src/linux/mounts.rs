@@ -1,4 +1,4 @@
-//! Recognises the temporary directories that systemd and Kubernetes give to a service.
+//! Recognises the temporary directories that systemd and container engines give to a service.
 
 use std::fs;
 use std::path::Path;
@@ -12,21 +12,25 @@ const PRIVATE_SOURCES: [&str; 2] = ["/systemd-private-", "/kubernetes.io~empty-d
 pub fn is_in_private_tmp(path: &Path) -> bool {
     let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
     let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
-    existing.is_some_and(|path| is_private(&String::from_utf8_lossy(&mounts), &path))
+    // A container ends with its first process, and so does its tmpfs.
+    let is_container = std::process::id() == 1;
+    existing.is_some_and(|path| is_private(&String::from_utf8_lossy(&mounts), &path, is_container))
 }
 
-fn is_private(mountinfo: &str, path: &Path) -> bool {
+fn is_private(mountinfo: &str, path: &Path, is_container: bool) -> bool {
     let mounts = mountinfo.lines().filter_map(|line| {
         let mut fields = line.split(' ').skip(3);
-        Some((fields.next()?, fields.next()?.replace(r"\040", " ")))
+        let (source, point) = (fields.next()?, fields.next()?.replace(r"\040", " "));
+        Some((source, point, line.contains(" - tmpfs ")))
     });
     // Of several mounts at one point, the last is visible.
     let innermost = mounts
-        .filter(|(_, point)| path.starts_with(point))
-        .max_by_key(|(_, point)| point.len());
-    innermost.is_some_and(|(source, point)| {
+        .filter(|(_, point, _)| path.starts_with(point))
+        .max_by_key(|(_, point, _)| point.len());
+    innermost.is_some_and(|(source, point, is_tmpfs)| {
+        let has_private_source = PRIVATE_SOURCES.iter().any(|part| source.contains(part));
         TEMPORARY_DIRECTORIES.contains(&point.as_str())
-            && PRIVATE_SOURCES.iter().any(|part| source.contains(part))
+            && (has_private_source || is_container && is_tmpfs)
     })
 }
 
@@ -48,7 +52,18 @@ mod tests {
             ("/tmpfiles", false),
             ("/srv/backups", false),
         ] {
-            assert_eq!(is_private(mounts, Path::new(path)), expected, "{path}");
+            let found = is_private(mounts, Path::new(path), false);
+            assert_eq!(found, expected, "{path}");
         }
+    }
+
+    #[test]
+    fn a_tmpfs_is_private_only_in_a_container() {
+        let mounts = "1 0 0:8 / / ro - overlay overlay rw
+2 1 0:9 / /tmp rw,nosuid - tmpfs tmpfs rw
+3 1 8:1 /srv/backups /var/tmp rw - ext4 /dev/sda1 rw";
+        assert!(is_private(mounts, Path::new("/tmp/backups"), true));
+        assert!(!is_private(mounts, Path::new("/tmp/backups"), false));
+        assert!(!is_private(mounts, Path::new("/var/tmp/backups"), true));
     }
 }
