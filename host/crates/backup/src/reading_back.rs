@@ -164,6 +164,7 @@ mod tests {
             backups: Vec::new(),
             unread: Vec::new(),
             strays: Vec::new(),
+            link_targets: BTreeSet::new(),
             has_renamed: false,
             vanished: None,
             published: Default::default(),

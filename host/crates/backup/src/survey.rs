@@ -2,14 +2,16 @@
 //!
 //! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use futures_util::{StreamExt as _, stream};
+use tokio::task::spawn_blocking;
 
 use crate::findings::Findings;
 use crate::published::Published;
-use crate::repository::{ChunkMetadata, chunk_path};
-use crate::{Error, Hash, Manifest, Repository, Trial, marker};
+use crate::repository::{ChunkMetadata, chunk_path, manifest_path};
+use crate::{Error, Hash, Location, Manifest, Repository, Trial, marker};
 
 /// The maximum number of manifests read concurrently. Each may be large.
 const MAX_IN_FLIGHT: usize = 4;
@@ -24,6 +26,8 @@ pub struct Survey {
     pub unread: Vec<Unread>,
     /// Files with the manifest extension that have neither valid contents nor a generated id.
     pub strays: Vec<String>,
+    /// The backups to whose manifests a symbolic link in the repository leads. Removing such a backup breaks the link.
+    pub link_targets: BTreeSet<String>,
     /// Whether any stray is a renamed encrypted manifest, which decrypts only under its original name.
     pub(crate) has_renamed: bool,
     /// A manifest that was listed, and was gone when it was read.
@@ -102,10 +106,19 @@ impl Repository {
         mut published: Published,
     ) -> Result<Survey, Error> {
         self.read_missing_records(&mut published, &ids).await?;
+        let link_targets = match self.location().clone() {
+            Location::Folder(root) => {
+                let ids = ids.clone();
+                let found = spawn_blocking(move || link_targets(&root, ids)).await;
+                found.map_err(|error| self.store.failed(error))?
+            }
+            _ => BTreeSet::new(),
+        };
         let mut survey = Survey {
             backups: Vec::new(),
             unread: Vec::new(),
             strays: Vec::new(),
+            link_targets,
             has_renamed: false,
             vanished: None,
             listed: self.listed().await?,
@@ -136,6 +149,17 @@ impl Repository {
         survey.find_obsolete_records();
         Ok(survey)
     }
+}
+
+/// Returns the ids whose manifest is the target of another manifest that is a symbolic link.
+fn link_targets(root: &Path, ids: Vec<String>) -> BTreeSet<String> {
+    let path = |id: &String| root.join(manifest_path(id));
+    let resolve = |id: &String| path(id).canonicalize().ok();
+    let (links, files): (Vec<_>, Vec<_>) = ids.into_iter().partition(|id| path(id).is_symlink());
+    let targets = BTreeSet::from_iter(links.iter().filter_map(resolve));
+    let is_target =
+        |id: &String| !targets.is_empty() && resolve(id).is_some_and(|to| targets.contains(&to));
+    files.into_iter().filter(is_target).collect()
 }
 
 pub(crate) fn is_id(name: &str) -> bool {

@@ -70,7 +70,9 @@ impl Prune {
                 let expired = self
                     .series(&catalog)
                     .flat_map(|series| series.to_prune(keep));
-                Vec::from_iter(expired.filter(|id| !spared.contains(id)))
+                let may_go =
+                    |id: &String| !spared.contains(id) && !survey.link_targets.contains(id);
+                Vec::from_iter(expired.filter(may_go))
             }
             None => named.clone(),
         };

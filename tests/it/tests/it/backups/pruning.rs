@@ -1,7 +1,7 @@
 //! Tests `backup verify` and `backup prune`.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -91,6 +91,21 @@ fn copied_stray_and_cut_manifests_neither_become_the_newest_nor_stop_pruning() {
         );
         assert_eq!(ok(&cluster, &format!("query {name} get boat")), value);
     }
+}
+
+#[test]
+fn a_symbolic_link_exempts_a_backup_from_pruning() {
+    let (cluster, [first, second, _]) = with_backups(["ark", "punt", "skiff"]);
+    let link = manifest(&cluster, "before-upgrade");
+    symlink(format!("{first}.backup"), &link).unwrap();
+
+    assert_eq!(ok(&cluster, "backup prune saved --keep 1"), second);
+
+    let restore = "restore saved --fsm kv --as back --id before-upgrade";
+    ok(&cluster, restore);
+    assert_eq!(ok(&cluster, "query back get boat"), "ark");
+    fs::remove_file(link).unwrap();
+    assert_eq!(ok(&cluster, "backup prune saved --keep 1"), first);
 }
 
 #[test]

@@ -228,8 +228,11 @@ impl Runner {
     }
 
     async fn prune(&self, repository: &Repository, scheduler: &Scheduler) -> Report {
-        let choose =
-            |survey: &Survey| scheduler.to_prune(&catalog_of(survey), &self.cluster.directory());
+        let choose = |survey: &Survey| {
+            let mut expired = scheduler.to_prune(&catalog_of(survey), &self.cluster.directory());
+            expired.retain(|id| !survey.link_targets.contains(id));
+            expired
+        };
         let pruning = if scheduler.makes_room() {
             Pruning::Real
         } else {
