@@ -93,13 +93,17 @@ fn a_timer_that_was_dormant_before_fails_no_probation_and_tells_deployers_why_it
     until_degraded_by(&cluster, "dormant");
 }
 
-/// Creates the fsm `probe` with an old plugin, and returns the path of that plugin.
+/// Creates the fsm `probe` with an old plugin, in whose schema the parameter of `tick` is `no` instead of `id`.
 fn start_with_renamed_parameter() -> (Cluster, PathBuf) {
+    start_with_renamed(b"_id", b"_no")
+}
+
+/// Creates the fsm `probe` with an old plugin in which a name is replaced, and returns the path of that plugin.
+fn start_with_renamed(name: &[u8], former: &[u8]) -> (Cluster, PathBuf) {
     let cluster = Cluster::start_with(1, "");
-    // In the old plugin's schema, the parameter of the timer method `tick` is `no` instead of `id`.
     let mut bytes = std::fs::read(plugin("probe")).unwrap();
-    while let Some(start) = bytes.windows(3).position(|name| name == b"_id") {
-        bytes[start..start + 3].copy_from_slice(b"_no");
+    while let Some(start) = bytes.windows(name.len()).position(|found| found == name) {
+        bytes[start..start + name.len()].copy_from_slice(former);
     }
     let renamed = cluster.folder().join("renamed.wasm");
     std::fs::write(&renamed, bytes).unwrap();
@@ -121,6 +125,32 @@ fn a_probation_rolls_back_only_if_the_old_plugin_accepts_the_pending_timers() {
 
     assert_refused(&cluster, "probe", "calls of `tick` would fail");
     until_degraded_by(&cluster, "could not be rolled back");
+
+    for method in ["tick", "boom"] {
+        call(&cluster, "unschedule", json!({"method": method, "id": 7}));
+    }
+    ok(&cluster, "fsm rollback probe --code");
+    ok(&cluster, upgrade);
+    kill_a_timer(&cluster);
+    until_degraded_by(&cluster, "and was rolled back");
+    call(&cluster, "add", json!({"n": 1}));
+}
+
+#[test]
+fn a_probation_rolls_back_only_if_the_old_plugin_has_the_methods_of_the_pending_timers() {
+    let (cluster, _) = start_with_renamed(b"tick", b"tock");
+    let upgrade = "upgrade probe @probe --probation 99% --probation-for 1h";
+    expect(&cluster, upgrade, 0, &["timers of `tick`"]);
+    call(
+        &cluster,
+        "schedule",
+        json!({"method": "tick", "id": 7, "ms": 3_600_000}),
+    );
+    kill_a_timer(&cluster);
+
+    assert_refused(&cluster, "probe", "timers of `tick` would be dropped");
+    let loss = ["the timers of `tick` are dropped: 1"];
+    expect(&cluster, "fsm rollback probe --code", CONFLICT, &loss);
 
     for method in ["tick", "boom"] {
         call(&cluster, "unschedule", json!({"method": method, "id": 7}));

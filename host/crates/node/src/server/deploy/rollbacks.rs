@@ -201,7 +201,12 @@ impl Rollbacks {
             return Err(ApiError::new(Code::Conflict, why));
         }
         let fields = plan.dropped_fields.iter().map(preview).map(Dropped::Field);
-        let timers = plan.dropped_timers.keys().map(preview).map(Dropped::Timers);
+        // An automatic rollback takes place only if these timers are gone by the time of the switch.
+        let timers = plan
+            .dropped_timers
+            .keys()
+            .filter(|_| purpose != Purpose::Automatic);
+        let timers = timers.map(preview).map(Dropped::Timers);
         let dropped = fields.chain(timers).take(MAX_DROPPED).collect();
         if order.way != Way::Replay {
             self.plans

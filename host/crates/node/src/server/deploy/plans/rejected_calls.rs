@@ -1,12 +1,14 @@
-//! Finds the pending timers and callbacks whose arguments another plugin would reject.
+//! Finds the pending timers and callbacks that another plugin could not run.
 //!
-//! Such a call survives the change of plugins, and fails only when it is due, which may be weeks later.
+//! A call with rejected arguments survives the change of plugins, and fails only when it is due, which may be weeks
+//! later. A rollback drops a timer whose method is missing.
 
 use std::collections::BTreeMap;
 
 use coracle_client::Code;
 use coracle_contract::{
-    Digest, MessageAnswer, Method, ON_MEMBERS, Schema, Type, method_of, well_formed,
+    Digest, FILL_INDEXES, MessageAnswer, Method, MethodKind, ON_MEMBERS, ON_START, Schema, Type,
+    method_of, well_formed,
 };
 use coracle_driver::fsm::Worker;
 use coracle_proto::GroupId;
@@ -14,6 +16,7 @@ use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use super::Plans;
+use crate::server::deploy::differences::preview;
 use crate::server::deploy::write_pauses::WritePause;
 use crate::server::rpc::Failure;
 
@@ -53,18 +56,29 @@ impl Plans {
         self.fsms.visit(group, false, describe, deadline).await
     }
 
-    /// Refuses an automatic rollback after which pending calls would fail.
+    /// Refuses an automatic rollback that would drop timers, or after which pending calls would fail.
     pub(in crate::server::deploy) async fn check_pending_calls(
         &self,
         group: GroupId,
         plugins: [Digest; 2],
         deadline: Instant,
     ) -> Result<(), Failure> {
-        match self
-            .rejected_calls(group, plugins, true, deadline)
-            .await?
-            .first()
-        {
+        let old = self.schema(plugins[1]).await?;
+        let find_dropped = move |worker: &Worker| {
+            let timers = worker.timers(None, usize::MAX).unwrap_or_default();
+            let mut methods = timers.iter().map(|timer| method_of(&timer.command));
+            let method = methods.find(|method| drops_timers(old.as_deref(), method))?;
+            Some(format!(
+                "the timers of `{}` would be dropped, because the old plugin lacks that method",
+                preview(method)
+            ))
+        };
+        let rejected = self.rejected_calls(group, plugins, true, deadline).await?;
+        let dropped = self
+            .fsms
+            .visit(group, false, find_dropped, deadline)
+            .await?;
+        match rejected.into_iter().chain(dropped).next() {
             Some(calls) => Err(Failure::not_applied(
                 Code::Conflict,
                 format!(
@@ -75,14 +89,23 @@ impl Plans {
         }
     }
 
-    /// Pauses the writes of an fsm if they could schedule a call that the second plugin rejects.
+    /// Pauses the writes of an fsm if they could schedule a call that the second plugin rejects or lacks.
     pub(in crate::server::deploy) async fn pause_new_calls(
         &self,
         group: GroupId,
         plugins: [Digest; 2],
         deadline: Instant,
     ) -> Result<Option<WritePause>, Failure> {
-        match self.changed_methods(plugins).await?.is_empty() {
+        let (running, next) = (
+            self.schema(plugins[0]).await?,
+            self.schema(plugins[1]).await?,
+        );
+        let mut methods = running.iter().flat_map(|schema| &schema.methods);
+        let lacks_method = methods.any(|method| {
+            method.kind != MethodKind::Query
+                && drops_timers(next.as_deref(), method.name.as_bytes())
+        });
+        match !lacks_method && self.changed_methods(plugins).await?.is_empty() {
             true => Ok(None),
             false => self.write_pauses.begin(group, deadline).await.map(Some),
         }
@@ -97,6 +120,15 @@ impl Plans {
             .map(|(running, next)| changed_methods(&running, &next))
             .unwrap_or_default())
     }
+}
+
+/// Whether a rollback to a plugin with this schema drops the machine's timers of a method.
+fn drops_timers(schema: Option<&Schema>, name: &[u8]) -> bool {
+    let method = schema.and_then(|schema| schema.method(name));
+    method.is_none_or(|method| method.kind == MethodKind::Query)
+        && ![ON_START, ON_MEMBERS, FILL_INDEXES]
+            .map(str::as_bytes)
+            .contains(&name)
 }
 
 fn changed_methods(running: &Schema, next: &Schema) -> ChangedMethods {
