@@ -29,6 +29,9 @@ pub const WAIT: &str = "coracle-wait";
 /// Request that replaces a setting: the [`Expected`](crate::Expected) current value.
 pub const EXPECTED: &str = "coracle-expected";
 
+/// Request: `true` if the node must stop working on the request as soon as the client closes the connection.
+pub const ABORT_ON_CLOSE: &str = "coracle-abort-on-close";
+
 /// Response to a batch: the session id. Request: the session to resume.
 pub const SESSION: &str = "coracle-session";
 /// Request that resumes a session: the number of leading commands omitted from the body.

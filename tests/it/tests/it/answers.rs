@@ -5,6 +5,7 @@ mod changes;
 mod connections;
 mod founders;
 mod hung_disk;
+mod interrupted;
 mod overdue;
 mod queries;
 mod readiness;

@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::send::Call;
+use super::upgrades::send_plugin_change;
 use super::{Client, ClientError, Consistency, fsm_path};
 use crate::header;
 use crate::{
@@ -103,9 +104,7 @@ impl Client {
         fsm: &str,
         rollback: &Rollback,
     ) -> Result<RolledBack, ClientError> {
-        let (limit, path) = (self.inner.admin_timeout, fsm_path(fsm, "/rollback")?);
-        let sent = self.send_json_within(limit, Method::POST, path, rollback);
-        match sent.await {
+        match send_plugin_change(self, fsm_path(fsm, "/rollback")?, rollback).await {
             // A code rollback that converts tables can outlast its request. In that case, wait for its result.
             Err(error) if rollback.way == Way::Code => self.follow_rollback(fsm, error).await,
             result => result,

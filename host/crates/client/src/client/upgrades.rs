@@ -2,16 +2,32 @@
 
 use http::Method;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::send::Call;
 use super::{Client, ClientError, fsm_path};
 use crate::{
     Checked, DigestHex, Outcome, PluginChange, RollbackPlan, RolledBack, UpgradeStatus, Upgraded,
-    Verification, Way, exact_code,
+    Verification, Way, exact_code, header,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Sends an upgrade or a rollback, which the node abandons if the caller is interrupted during the dry run.
+///
+/// A change in its dry run is not pending yet. If it continued, it would take effect after a cancellation or another
+/// deployment had found nothing in progress.
+pub(super) async fn send_plugin_change<T: DeserializeOwned>(
+    client: &Client,
+    path: String,
+    body: &(impl Serialize + Sync),
+) -> Result<T, ClientError> {
+    let mut call = Call::new(Method::POST, path, client.inner.admin_timeout);
+    call.set_json(body)?;
+    call.set_header(header::ABORT_ON_CLOSE, "true")?;
+    client.send(&call).await?.json()
+}
 
 impl Client {
     /// Returns the progress of the upgrade or code rollback that is converting tables, and the previous result.
@@ -42,8 +58,7 @@ impl Client {
         path: String,
         body: &(impl Serialize + Sync),
     ) -> Result<Checked<Upgraded>, ClientError> {
-        let sent = self.send_json_within(self.inner.admin_timeout, Method::POST, path, body);
-        let error = match sent.await {
+        let error = match send_plugin_change(self, path, body).await {
             Ok(upgraded) => return Ok(upgraded),
             Err(error) => error,
         };

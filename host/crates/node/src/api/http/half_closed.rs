@@ -6,9 +6,12 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use axum::http::HeaderMap;
+use coracle_client::header;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Sleep, sleep};
@@ -22,18 +25,36 @@ const GRACE: Duration = Duration::from_secs(10);
 const MAX_DEFERRED_EOFS: usize = 32;
 static HALF_CLOSED_SLOTS: Semaphore = Semaphore::const_new(MAX_DEFERRED_EOFS);
 
+/// Whether the connection's current request has asked to be aborted at EOF.
+#[derive(Clone, Default)]
+pub(super) struct AbortOnClose(Arc<AtomicBool>);
+
+impl AbortOnClose {
+    pub(super) fn begin_request(&self, headers: &HeaderMap) {
+        let value = headers.get(header::ABORT_ON_CLOSE);
+        let is_wanted = value.is_some_and(|value| value == "true");
+        self.0.store(is_wanted, Ordering::Relaxed);
+    }
+
+    fn is_wanted(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 pub(super) struct HalfClosed<S> {
     stream: S,
     client: Arc<Client>,
+    abort: AbortOnClose,
     /// The grace timer, started at EOF and reset by each write.
     grace: Option<(Pin<Box<Sleep>>, SemaphorePermit<'static>)>,
 }
 
 impl<S> HalfClosed<S> {
-    pub(super) fn new(stream: S, client: Arc<Client>) -> Self {
+    pub(super) fn new(stream: S, client: Arc<Client>, abort: AbortOnClose) -> Self {
         Self {
             stream,
             client,
+            abort,
             grace: None,
         }
     }
@@ -51,6 +72,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClosed<S> {
         if read.is_err()
             || buffer.remaining() < remaining_before
             || !this.client.has_active_request()
+            || this.abort.is_wanted()
         {
             return Poll::Ready(read);
         }

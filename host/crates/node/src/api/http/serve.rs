@@ -30,7 +30,7 @@ use tokio::time::{sleep, timeout};
 
 use super::bodies::{RequestBody, ResponseBody};
 use super::direct::Route;
-use super::half_closed::HalfClosed;
+use super::half_closed::{AbortOnClose, HalfClosed};
 use super::stream::{MAX_REQUESTS, RECEIVE_BYTES, SEND_BYTES, Shared};
 use super::{HttpLimits, Routes};
 use crate::api::admission::clients::{Client, Clients, HEAD_TIMEOUT, PIECE_BYTES, closed};
@@ -199,8 +199,10 @@ impl Connection {
             .writev(false)
             .max_buf_size(HEAD_BYTES);
         let client = Arc::clone(&self.conn.client);
-        let stream = HalfClosed::new(stream, Arc::clone(&client));
-        let service = service_fn(|request| {
+        let abort = AbortOnClose::default();
+        let stream = HalfClosed::new(stream, Arc::clone(&client), abort.clone());
+        let service = service_fn(|request: Request<Incoming>| {
+            abort.begin_request(request.headers());
             let client = Arc::clone(&self.conn.client);
             self.answer(request, client)
         });
