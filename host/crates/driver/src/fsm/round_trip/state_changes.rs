@@ -22,7 +22,7 @@ use super::json::Json;
 use super::mismatches::{self, Kind};
 use super::trip::{RestoreContext, RoundTrip, fork};
 use super::unknown::{self, Report};
-use super::variants;
+use super::variants::{self, TooManyTypes};
 use crate::rollback::Field;
 
 /// The maximum number of fields that are listed or dropped.
@@ -30,11 +30,6 @@ const MAX_FIELDS: usize = 64;
 
 /// One value of each JSON type, so that at least one fits any field that the plugin knows.
 const PROBE_VALUES: [&[u8]; 5] = [b"0", b"\"\"", b"true", b"[]", b"{}"];
-
-/// The total size of the states that are restored to test variants, and the bounds on the number of those restores.
-const VARIANT_PROBE_BYTES: usize = 64 << 20;
-const MIN_VARIANT_PROBES: usize = 16;
-const MAX_VARIANT_PROBES: usize = 256;
 
 /// The changes that another plugin makes to a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -176,6 +171,7 @@ impl<'a> StateRelay<'a> {
 
     /// Like [`back`](Self::back), but also lists a dropped field under `added` if the plugin knows that field in some
     /// items of a collection. Those items get the field's default, which `back` misses if the plugin omits defaults.
+    /// A field whose items have too many types to test is listed too.
     ///
     /// # Errors
     /// Fails like `back`.
@@ -192,12 +188,17 @@ impl<'a> StateRelay<'a> {
         // Account for the original state and its edited copy.
         self.trip.held += 2 * state.len() as u64;
         self.trip.rows = rows;
-        let limit = (VARIANT_PROBE_BYTES / state.len().max(1))
-            .clamp(MIN_VARIANT_PROBES, MAX_VARIANT_PROBES);
-        for occurrence in variants::representatives(&state, &changes.dropped)
-            .into_iter()
-            .take(limit)
-        {
+        let occurrences = match variants::representatives(&state, &changes.dropped) {
+            Ok(occurrences) => occurrences,
+            Err(TooManyTypes { field }) => {
+                let field = &changes.dropped[field];
+                changes.added.push(format!(
+                    "possibly {field}, whose items are too varied to check"
+                ));
+                return Ok(changes);
+            }
+        };
+        for occurrence in occurrences {
             let probe = fields::without_all_but(&state, &changes.dropped, occurrence.offset);
             match self.trip.restore(vec![&probe], &self.setting) {
                 Ok(_) => {
