@@ -40,6 +40,7 @@ class StringKinds(unittest.TestCase):
             (tuple[int, str], (1, "paid"), tuple[int, bytes]),
             (dict[int, bytes], {1: b"abc"}, dict[int, str]),
             (dict[str, int], {"paid": 1}, dict[bytes, int]),
+            (dict[tuple[int, str], int], {(1, "paid"): 1}, dict[tuple[int, bytes], int]),
         ]
         for change in changes:
             with self.subTest(change), self.assertRaisesRegex(Refused, r"value\S* was saved as .*migrate"):

@@ -52,6 +52,8 @@ type field struct {
 	tagged, embedded bool
 	// isStored is true for a table that Serve has found. The host stores the rows, so the field is omitted from JSON.
 	isStored bool
+	// row is the type of such a table's rows.
+	row *plan
 }
 
 // layout is the part of a plan that only structs have.

@@ -35,7 +35,7 @@ func (s stringPlace) appendMark(out []byte) []byte {
 }
 
 // stringPlaces skips the types that decode themselves, because such a type may convert its earlier form.
-func stringPlaces(root *plan) (places []stringPlace) {
+func stringPlaces(root *plan, includesRows bool) (places []stringPlace) {
 	type part struct {
 		path  string
 		plan  *plan
@@ -61,6 +61,8 @@ func stringPlaces(root *plan) (places []stringPlace) {
 			for _, f := range p.all {
 				if f.role != excluded && !f.isStored {
 					add("."+f.name, f.plan)
+				} else if f.row != nil && includesRows {
+					add("."+f.name+"[]", f.row)
 				}
 			}
 		}
@@ -70,7 +72,7 @@ func stringPlaces(root *plan) (places []stringPlace) {
 
 // stringMarks returns the end of the snapshot from which another build restores the machine.
 func (k *keeper) stringMarks() (marks []byte) {
-	for _, place := range stringPlaces(k.plan) {
+	for _, place := range stringPlaces(k.plan, false) {
 		marks = place.appendMark(marks)
 	}
 	return marks
@@ -79,7 +81,8 @@ func (k *keeper) stringMarks() (marks []byte) {
 // checkStrings refuses a snapshot whose marks contradict the types of this build.
 func (k *keeper) checkStrings(saved []byte) error {
 	marks := saved[len(bytes.TrimRight(saved, " \t\r")):]
-	for _, place := range stringPlaces(k.plan) {
+	// A table may take over the entries of a saved map.
+	for _, place := range stringPlaces(k.plan, true) {
 		former := stringPlace{place.path, !place.isBytes}
 		if bytes.Contains(marks, former.appendMark(nil)) && !bytes.Contains(marks, place.appendMark(nil)) {
 			return faultf("%s was saved as %s, but would now be read as %s; restore its type, or give the field "+

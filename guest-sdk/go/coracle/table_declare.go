@@ -94,6 +94,7 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 		return fmt.Errorf("%s%s could point to a row, and changes through it would be lost; store the key, or a %s by value",
 			owner.name, path, row.name)
 	}
+	f.row = row
 	warnIfMalformed(t.name, tag)
 	for _, word := range []string{"index", "unique"} {
 		for _, name := range strings.Fields(tag.Get(word)) {

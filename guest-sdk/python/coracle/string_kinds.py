@@ -5,6 +5,8 @@ The record is trailing whitespace (docs/reference/state-form.md), because releas
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from json import loads
 from typing import Any
 from zlib import crc32
 
@@ -123,4 +125,8 @@ def strings_at(value: Any, path: Path) -> Iterator[str]:
     elif isinstance(value, list):
         parts = [item for position, item in enumerate(value) if step in (ITEM, f"[{position}]")]
     for part in parts:
+        if step == KEY and path[1:] and isinstance(part, str):
+            # A compound key is saved as the text of its JSON.
+            with suppress(ValueError):
+                part = loads(part)
         yield from strings_at(part, path[1:])

@@ -50,3 +50,14 @@ func TestAChangeBetweenTextAndBytesIsRefused(t *testing.T) {
 	h.must(h.Upgrade(func() { coracle.Run(&renamedHolder{}) }))
 	shows(t, "paid", string(h.State().(*renamedHolder).Data))
 }
+
+func TestAMapThatBecomesATableKeepsTheKindOfItsStrings(t *testing.T) {
+	type inMemory struct{ Rows map[int]valueRow[string] }
+	h := New(t, serving[inMemory]())
+	change(h, func(s *inMemory) { s.Rows = map[int]valueRow[string]{1: {"paid"}} })
+	failsWith(t, h.Upgrade(serving[plain[int, valueRow[[]byte]]]()), "Rows[].N was saved as text")
+
+	h.must(h.Upgrade(serving[plain[int, valueRow[string]]]()))
+	change(h, func(s *plain[int, valueRow[string]]) { s.Rows.Clear() })
+	h.must(h.Upgrade(serving[plain[int, valueRow[[]byte]]]()))
+}
