@@ -18,6 +18,8 @@ pub struct ListedTimer {
     /// The method and its arguments.
     pub command: Bytes,
     pub is_dormant: bool,
+    /// Whether the timer is dormant because it has failed, and not because it waits for queue space.
+    pub is_broken: bool,
 }
 
 /// Returns at most `limit` timers that follow `after`, in firing order.
@@ -45,6 +47,7 @@ pub(super) fn list(
             due: place.due,
             command: command.clone(),
             is_dormant,
+            is_broken: timers.is_broken(command),
         });
     listed.collect()
 }

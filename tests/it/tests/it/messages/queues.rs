@@ -11,7 +11,7 @@ use super::{
 use crate::advice::quoted_commands;
 use crate::backups::{self, has, ok};
 use crate::probe::{ANSWER_TIMEOUT, until_watchers};
-use crate::rollback::crash;
+use crate::rollback::{crash, expect};
 
 /// Only n1 has `bank`, whose queue holds three transfers. Only n3 has `savings`, and is down.
 fn without_the_receiver() -> Cluster {
@@ -73,6 +73,46 @@ fn a_queue_grows_without_its_receiver_and_does_not_shrink_below_its_backlog() {
     cluster.start_node(3);
     assert_moved(&cluster, 6);
     ok(&cluster, shrink);
+}
+
+#[test]
+fn a_code_rollback_reports_a_waiting_timer_whose_arguments_would_be_rejected() {
+    let cluster = Cluster::start(1);
+    // In the old plugin's schema, the parameter `count` of `flood` is `times`.
+    let (mut bytes, old) = (
+        std::fs::read(plugin("teller")).unwrap(),
+        cluster.folder().join("old.wasm"),
+    );
+    let start = bytes.windows(10).position(|names| names == b"floodcount");
+    bytes[start.unwrap()..][..10].copy_from_slice(b"floodtimes");
+    std::fs::write(&old, bytes).unwrap();
+    ok(&cluster, &format!("fsm create bank {}", old.display()));
+    expect(&cluster, "upgrade bank @teller", 0, &[]);
+    // Restoring the receiver holds the link, so its queue stays full.
+    create(&cluster, "savings");
+    ok(
+        &cluster,
+        "fsm link bank out --to savings --queue-bytes 1KiB",
+    );
+    let file = cluster.folder().join("savings.snapshot");
+    for verb in ["save", "restore"] {
+        ok(
+            &cluster,
+            &format!("snapshot {verb} savings {}", file.display()),
+        );
+    }
+    command(
+        &cluster,
+        "bank",
+        "flood",
+        json!({"link": "out", "count": 3}),
+    )
+    .unwrap();
+    command(&cluster, "bank", "send_later", json!({"link": "out"})).unwrap();
+    link_when(&cluster, "bank", "out", |link| link.full);
+
+    let loss = "calls of `flood` would fail and stay dormant";
+    expect(&cluster, "fsm rollback bank --code", CONFLICT, &[loss]);
 }
 
 #[test]

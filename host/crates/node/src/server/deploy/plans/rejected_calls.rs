@@ -40,10 +40,10 @@ impl Plans {
         let links = self.fsms.links(group);
         let describe = move |worker: &Worker| {
             let timers = worker.timers(None, usize::MAX).unwrap_or_default();
-            // A timer that is dormant already loses nothing by a rollback.
+            // A timer that has already failed loses nothing by a rollback.
             let timers = timers
                 .iter()
-                .filter(|timer| !(is_rollback && timer.is_dormant))
+                .filter(|timer| !(is_rollback && timer.is_broken))
                 .map(|timer| timer.command.to_vec());
             let callbacks = links
                 .iter()
