@@ -230,7 +230,16 @@ pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Resu
         )
     });
     let ways = history.ways.iter().flat_map(plan::way);
-    let below = sections(&[("kept", kept.collect()), ("rollback", ways.collect())]);
+    // A table cell would truncate these reasons.
+    let reasons = history.changes.iter().filter_map(|change| {
+        let reason = change.probation.as_ref()?.reason.as_ref()?;
+        Some(format!("at index {}: {reason}", change.index))
+    });
+    let below = sections(&[
+        ("probation", reasons.collect()),
+        ("kept", kept.collect()),
+        ("rollback", ways.collect()),
+    ]);
     console::data(&format!("{}\n\n{below}", console::table(&rows)))
 }
 
@@ -240,15 +249,7 @@ fn row(change: &FsmChange) -> Vec<String> {
             span(Duration::from_millis(probation.duration_ms)),
             probation.state.replace('_', " "),
         );
-        let why = probation
-            .reason
-            .as_ref()
-            .map(|why| format!(": {why}"))
-            .unwrap_or_default();
-        format!(
-            "probation of {}% for {time}: {state}{why}",
-            probation.percent
-        )
+        format!("probation of {}% for {time}: {state}", probation.percent)
     });
     let dropped =
         (!change.dropped.is_empty()).then(|| format!("dropped {}", change.dropped.join(", ")));

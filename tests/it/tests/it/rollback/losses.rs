@@ -13,7 +13,9 @@ pub(super) fn assert_refused(cluster: &Cluster, fsm: &str, reason: &str) {
         history.changes[0].probation.as_ref().unwrap().state != "running"
     });
     assert_eq!(kinds(&history), ["upgrade"]);
-    expect(cluster, &format!("fsm history {fsm}"), 0, &[reason]);
+    let probation = history.changes[0].probation.as_ref().unwrap();
+    let whole = probation.reason.as_deref().unwrap();
+    expect(cluster, &format!("fsm history {fsm}"), 0, &[reason, whole]);
 }
 
 #[test]
