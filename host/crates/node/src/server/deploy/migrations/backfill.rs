@@ -29,6 +29,7 @@ use crate::server::components::Components;
 use crate::server::data::throttle::Throttle;
 use crate::server::deploy::group_locks::GroupLocks;
 use crate::server::deploy::revisions::HISTORY_TIMEOUT;
+use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind};
 
 /// How often the node looks for operations that it has inherited or must retry.
@@ -47,6 +48,7 @@ const ENTRY_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(crate) struct Backfills {
     cluster: Arc<ClusterView>,
+    router: Arc<Router>,
     throttle: Arc<Throttle>,
     locks: Arc<GroupLocks>,
     migrations: Arc<Migrations>,
@@ -61,6 +63,7 @@ impl Backfills {
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
+            router: Arc::clone(&parts.router),
             throttle: Arc::clone(throttle),
             locks: Arc::clone(locks),
             migrations: Arc::clone(migrations),
@@ -190,8 +193,9 @@ impl Backfills {
     /// Proposes steps until few enough rows remain for the switch.
     async fn convert(&self, group: GroupId, operation: &Operation) -> Result<(), Failure> {
         let (id, plugin, mut pacer) = (operation.id, operation.plugin, Pacer::default());
-        if self.cluster.directory().uses(Feature::Safeguards) {
-            let deadline = Instant::now() + ENTRY_TIMEOUT;
+        let deadline = Instant::now() + ENTRY_TIMEOUT;
+        // The previous leader may have enabled the feature for this operation, and the local directory may lag.
+        if self.router.uses(Feature::Safeguards, deadline).await? {
             let _group_guard = self.locks.acquire(group, deadline).await?;
             self.check_pending(group, id)?;
             self.migrations
