@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"path"
 	"time"
 )
 
@@ -77,7 +78,7 @@ func (c *Client) CreateFsmWithReplicas(
 			resp.status < http.StatusInternalServerError
 		return info, p.err(resp.inDoubt && !isRefused)
 	}
-	if p := requireMember(resp.body, "name"); p != nil {
+	if p := requireFsm(resp.body, name); p != nil {
 		return info, p.err(true)
 	}
 	err = decode(resp.body, 0, &info)
@@ -106,7 +107,7 @@ func (c *Client) RemoveFsm(ctx context.Context, name string) error {
 	if p := resp.problem; p != nil && (p.code != "not-found" || !resp.inDoubt) {
 		return p.err(resp.inDoubt)
 	}
-	if p := requireMember(resp.body, "name"); p != nil && resp.problem == nil {
+	if p := requireFsm(resp.body, name); p != nil && resp.problem == nil {
 		return p.err(true)
 	}
 	return nil
@@ -119,5 +120,18 @@ func requireMember(body []byte, name string) *problem {
 	if json.Unmarshal(body, &members) == nil && members[name] != nil {
 		return nil
 	}
+	return notFromNode(body)
+}
+
+// requireFsm returns a problem unless body names this fsm. The tenant is not compared, because it may be implied.
+func requireFsm(body []byte, name string) *problem {
+	var fsm struct{ Name string }
+	if json.Unmarshal(body, &fsm) == nil && path.Base(fsm.Name) == path.Base(name) {
+		return nil
+	}
+	return notFromNode(body)
+}
+
+func notFromNode(body []byte) *problem {
 	return &problem{code: "bad-reply", detail: fmt.Sprintf("the response is not from a Coracle node: %.80q", body)}
 }

@@ -86,8 +86,9 @@ def remove(cluster: Cluster, name: str) -> Flow[None]:
         if error.code != "not-found":
             raise
         return
+    # A proxy may send its own page with status 200. The tenant is not compared, because it may be implied.
     with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):
-        if json.loads(response.body)["name"]:
+        if str(json.loads(response.body)["name"]).rpartition("/")[2] == name.rpartition("/")[2]:
             return
     raise Problem("bad-reply", f"the response is not from a Coracle node: {response.body[:80]!r}").error(True, REPEAT)
 

@@ -57,7 +57,7 @@ export async function createFsm(cluster: Cluster, name: string, options: CreateF
     await put(`/v1/plugins/${digest}`, file, "wasm", false);
     return put(path, body, "json", true);
   });
-  if (!namesFsm(response)) throw new CoracleError(notFromNode(response), "bad-reply");
+  if (!namesFsm(response, name)) throw new CoracleError(notFromNode(response), "bad-reply");
   return parseFsmInfos(response)[0];
 }
 
@@ -74,7 +74,9 @@ export async function removeFsm(cluster: Cluster, name: string, signal?: AbortSi
       { method: "DELETE", path: fsmPath(name), deadline: cluster.deadline(), signal },
       true,
     );
-    if (!namesFsm(response)) throw errorOf({ code: "bad-reply", detail: notFromNode(response) }, true, RETRY_HINT);
+    if (!namesFsm(response, name)) {
+      throw errorOf({ code: "bad-reply", detail: notFromNode(response) }, true, RETRY_HINT);
+    }
   } catch (error) {
     // "Not found" after a lost response means that the earlier attempt removed the fsm.
     if (!(error instanceof Unknown && isAbsent(error))) throw error;
@@ -98,9 +100,10 @@ async function readPlugin(
 }
 
 /** Distinguishes a node's response from a page that a proxy sends with status 200. */
-function namesFsm({ body }: Response): boolean {
+function namesFsm({ body }: Response, name: string): boolean {
   try {
-    return typeof JSON.parse(text(body)).name === "string";
+    // The tenant is not compared, because it may be implied.
+    return JSON.parse(text(body)).name.split("/").pop() === name.split("/").pop();
   } catch {
     return false;
   }

@@ -537,7 +537,16 @@ impl Client {
             Err(error) if retry.outcome_unknown && error.code() == Some(Code::NotFound) => {
                 Ok(Removed { name: name.into() })
             }
-            sent => sent?.json(),
+            sent => {
+                let response = sent?;
+                let removed: Removed = response.json()?;
+                // A proxy may send its own page with status 200. The tenant is not compared, because it may be implied.
+                if removed.name.rsplit('/').next() != name.rsplit('/').next() {
+                    let reason = format!("the response names {:.80?}, not {name}", removed.name);
+                    return Err(response.protocol_error(reason));
+                }
+                Ok(removed)
+            }
         }
     }
 
