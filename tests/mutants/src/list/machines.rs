@@ -71,8 +71,10 @@ macro_rules! mutants_with_machines {
                 "!effects.fired.is_empty()" => "false"
         TimerEarly "timer-early"
             "A timer comes with another that is due a little sooner."
-            "host/crates/driver/src/fsm/timers.rs":
-                "place.ready <= time);" => "place.ready <= time + 50_000_000);"
+            "host/crates/driver/src/fsm/firing.rs":
+                "timers.due_at(time)" => "timers.due_at(time + 50_000_000)"
+            "host/crates/driver/src/fsm/rerun.rs":
+                "state.timers().due_at(time)" => "state.timers().due_at(time + 50_000_000)"
         TimerComesAgain "timer-comes-again"
             "A timer stays after it has fired."
             "host/crates/driver/src/fsm/host_state.rs":

@@ -58,13 +58,12 @@ macro_rules! mutants_with_messages {
                 "self.0.insert_mut(end, generation);" => ""
         LostTryRefused "lost-try-refused"
             "A hook's refusal counts behind a try that has timed out."
-            "host/crates/driver/src/links/relay/statuses.rs":
-                "Self::Response { .. } | Self::Lost(_) => true,"
-                    => "Self::Response { .. } => true, Self::Lost(_) => false,"
+            "host/crates/driver/src/links/relay/requests.rs":
+                "attempt.may_be_applied()" => "attempt.may_be_applied() && !matches!(attempt, Attempt::Lost(_))"
         TimedOutTryRefused "timed-out-try-refused"
             "A hook's refusal counts after a 408."
-            "host/crates/driver/src/links/relay/statuses.rs":
-                "=> UNDECIDED.contains(status)," => "=> *status == 409,"
+            "host/crates/driver/src/links/relay/requests.rs":
+                "attempt.may_be_applied()" => "attempt.may_be_applied() && !matches!(attempt.status(), Some(408 | 499))"
         NotFoundIsFinal "not-found-is-final"
             "A proxy's 404 refuses a message at once."
             "host/crates/driver/src/links/relay/requests.rs":

@@ -118,8 +118,7 @@ macro_rules! mutants_with_node {
         RetiringDeleted "retiring-deleted"
             "The replicas of an fsm are deleted before its log says that it is over."
             "host/crates/driver/src/steward/hosting.rs":
-                "match directory.fsm_of(status.group)"
-                    => "match directory.fsm_of(status.group).filter(|(_, fsm)| !fsm.retiring)"
+                "has_left(status.raft.id, fsm)" => "fsm.retiring || has_left(status.raft.id, fsm)"
         ForgottenTooEarly "forgotten-too-early"
             "The directory forgets an fsm before its log says that it is over."
             "host/crates/driver/src/steward/members.rs":
