@@ -2,6 +2,7 @@
 
 use coracle_it::{Cluster, TOKEN, eventually};
 
+use crate::advice::quoted_commands;
 use crate::probe::{self, metric};
 use crate::rollback::{ok, run_as};
 
@@ -53,10 +54,7 @@ fn the_hint_restores_a_missing_fsm_that_exceeds_its_saved_limit() {
     ok(&cluster, "fsm remove probe");
     let restore = format!("restore {}", location.display());
     let (_, said) = run(&cluster, &restore);
-    let command = said
-        .split('`')
-        .find_map(|part| part.strip_prefix("coracle "));
-    ok(&cluster, command.expect(&said));
+    ok(&cluster, quoted_commands(&said)[0]);
     let flags = said.split('`').find(|part| part.ends_with("--replace"));
     ok(&cluster, &format!("{restore} {}", flags.expect(&said)));
     let timers = cluster.run(probe::probe(&cluster).timers()).unwrap();

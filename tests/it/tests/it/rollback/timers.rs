@@ -111,6 +111,18 @@ fn start_with_renamed(name: &[u8], former: &[u8]) -> (Cluster, PathBuf) {
     (cluster, renamed)
 }
 
+/// Cancels the timers, repeats the upgrade, and checks that a failed probation now rolls it back.
+fn assert_rolled_back_without_timers(cluster: &Cluster, upgrade: &str) {
+    for method in ["tick", "boom"] {
+        call(cluster, "unschedule", json!({"method": method, "id": 7}));
+    }
+    ok(cluster, "fsm rollback probe --code");
+    ok(cluster, upgrade);
+    kill_a_timer(cluster);
+    until_degraded_by(cluster, "and was rolled back");
+    call(cluster, "add", json!({"n": 1}));
+}
+
 #[test]
 fn a_probation_rolls_back_only_if_the_old_plugin_accepts_the_pending_timers() {
     let (cluster, _) = start_with_renamed_parameter();
@@ -126,14 +138,7 @@ fn a_probation_rolls_back_only_if_the_old_plugin_accepts_the_pending_timers() {
     assert_refused(&cluster, "probe", "calls of `tick` would fail");
     until_degraded_by(&cluster, "could not be rolled back");
 
-    for method in ["tick", "boom"] {
-        call(&cluster, "unschedule", json!({"method": method, "id": 7}));
-    }
-    ok(&cluster, "fsm rollback probe --code");
-    ok(&cluster, upgrade);
-    kill_a_timer(&cluster);
-    until_degraded_by(&cluster, "and was rolled back");
-    call(&cluster, "add", json!({"n": 1}));
+    assert_rolled_back_without_timers(&cluster, upgrade);
 }
 
 #[test]
@@ -152,14 +157,7 @@ fn a_probation_rolls_back_only_if_the_old_plugin_has_the_methods_of_the_pending_
     let loss = ["the timers of `tick` are dropped: 1"];
     expect(&cluster, "fsm rollback probe --code", CONFLICT, &loss);
 
-    for method in ["tick", "boom"] {
-        call(&cluster, "unschedule", json!({"method": method, "id": 7}));
-    }
-    ok(&cluster, "fsm rollback probe --code");
-    ok(&cluster, upgrade);
-    kill_a_timer(&cluster);
-    until_degraded_by(&cluster, "and was rolled back");
-    call(&cluster, "add", json!({"n": 1}));
+    assert_rolled_back_without_timers(&cluster, upgrade);
 }
 
 #[test]
