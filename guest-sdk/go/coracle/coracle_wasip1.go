@@ -91,7 +91,12 @@ func restore(from source) *[4]uint32 {
 	}
 	saved := from.all()
 	runtime.GC()
-	err := served.open(func() error { return kept.load(saved) })
+	err := served.open(func() error {
+		if served.hasTables() {
+			served.tables.findOtherReferences(kept)
+		}
+		return kept.load(saved)
+	})
 	if wrong, isFault := err.(*fault); isFault && Config("coracle.unknown_field") != "" {
 		err = wrong.report()
 	}

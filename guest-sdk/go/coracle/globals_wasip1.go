@@ -1,7 +1,7 @@
 package coracle
 
-// Finds out whether a row's Migrate method can reach the machine. Go cannot intercept the read of a field, but Migrate
-// has no way to the machine except through a package-level variable.
+// Finds out whether a row's Migrate method can reach the machine directly through a package-level variable. Go cannot
+// intercept the read of a field. findOtherReferences finds the references in the heap.
 
 import (
 	"reflect"

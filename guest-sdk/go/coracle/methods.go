@@ -118,6 +118,8 @@ type service struct {
 	tables tableSet
 	// hasRunMigrate is true if a Migrate method of the state has run, and hasTakenField if it has taken a saved field.
 	hasRunMigrate, hasTakenField bool
+	// hasOtherReferences is true if an object outside the SDK refers to the machine during an upgrade.
+	hasOtherReferences bool
 }
 
 // served is the machine registered by Serve. It is nil if main calls Run instead.

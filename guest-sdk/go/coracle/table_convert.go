@@ -7,7 +7,11 @@ import (
 	"encoding/binary"
 	"io"
 	"reflect"
+	"runtime"
 	"slices"
+	"strings"
+	"unsafe"
+	"weak"
 )
 
 const convertMethod = "coracle_convert"
@@ -60,10 +64,64 @@ func hiddenInputs(table string) []string {
 		// A change to that field need not show in the new state. The host converts a table that reads itself at the end
 		// of the upgrade, from the final state.
 		return []string{table}
-	case served.hasRunMigrate || hasOwnForm || isMachineGlobal():
+	case served.hasRunMigrate || hasOwnForm || served.hasOtherReferences || isMachineGlobal():
 		return []string{stateTable}
 	}
 	return nil
+}
+
+// findOtherReferences asks the garbage collector whether anything but the SDK refers to the machine, if rows are about
+// to be migrated. The SDK moves its own references to a copy, and returns to the original if that survives a
+// collection. Otherwise the copy becomes the machine, which no code can notice. Call it before the state is loaded.
+func (db *database) findOtherReferences(k *keeper) {
+	if !slices.ContainsFunc(db.tables, (*table).hasEarlierVersion) {
+		return
+	}
+	// A machine outside the heap is never collected, so it needs no weak pointer.
+	if served.hasOtherReferences = isMachineGlobal(); served.hasOtherReferences {
+		return
+	}
+	original := weak.Make((*byte)(k.root))
+	db.moveMachine(k, k.plan.clone(k.root))
+	runtime.GC()
+	if root := original.Value(); root != nil {
+		served.hasOtherReferences = true
+		db.moveMachine(k, unsafe.Pointer(root))
+	}
+}
+
+func (t *table) hasEarlierVersion() bool {
+	for _, version := range t.versions {
+		if version < t.version {
+			return true
+		}
+	}
+	return false
+}
+
+// A boundMethod is the closure that the compiler creates for a method value with a pointer receiver.
+type boundMethod struct {
+	code     uintptr
+	receiver unsafe.Pointer
+}
+
+// moveMachine redirects all of the SDK's references to the machine.
+func (db *database) moveMachine(k *keeper, root unsafe.Pointer) {
+	for _, m := range served.methods {
+		if !strings.HasSuffix(runtime.FuncForPC(m.function.Pointer()).Name(), "-fm") {
+			continue
+		}
+		variable := reflect.New(m.function.Type())
+		variable.Elem().Set(m.function)
+		// The author may hold the same closure, which must then keep the original alive.
+		if bound := (**boundMethod)(variable.UnsafePointer()); (*bound).receiver == k.root {
+			*bound, m.function = &boundMethod{(*bound).code, root}, variable.Elem()
+		}
+	}
+	for _, t := range db.tables {
+		t.field = (*tableID)(unsafe.Add(root, uintptr(unsafe.Pointer(t.field))-uintptr(k.root)))
+	}
+	state, k.root = reflect.NewAt(k.plan.typ, root).Interface(), root
 }
 
 // convert appends the result of a conversion, or the reason for its failure.

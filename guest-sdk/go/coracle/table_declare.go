@@ -19,6 +19,7 @@ type tableSet interface {
 	describe() record
 	convert(list, request []byte) (_ []byte, status byte)
 	open(load func() error) error
+	findOtherReferences(k *keeper)
 	adopt(r *reader, id tableID)
 	call(m *Method, list []byte) (_ []byte, mustUndo bool, err error)
 }

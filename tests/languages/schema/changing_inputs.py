@@ -14,7 +14,7 @@ INTERPRETED = dict.fromkeys(["constant", "table", "state", "copy", "timestamp", 
 INPUTS = {
     "javascript": INTERPRETED | {"private": 2, "default": 2},
     "python": INTERPRETED,
-    "go": {"constant": 2, "state": 3, "copy": 3},
+    "go": {"constant": 2, "map": 2, "state": 3, "copy": 3},
 }
 
 

@@ -1,4 +1,4 @@
-// A migration that reads the state in schema 3, and nothing in schema 2. ../../README.md explains the markers.
+// A migration that reads the data named by the setting `input`. ../../README.md explains the markers.
 package main
 
 import (
@@ -8,6 +8,8 @@ import (
 
 // The machine is in this variable only if the migration reads the state.
 var shop *Shop
+
+var shops = map[string]*Shop{}
 
 var copiedFee = 8
 
@@ -42,6 +44,9 @@ func (s *Shop) Change() {
 func (s *Shop) Rows() []Row { return s.Orders.Scan().Rows() }
 
 func (*Shop) Expected() int {
+	if s := shops["map"]; s != nil {
+		return s.Fee
+	}
 	if shop == nil {
 		return copiedFee
 	}
@@ -50,6 +55,7 @@ func (*Shop) Expected() int {
 
 func main() {
 	s := &Shop{}
+	// in 2: if coracle.Config("input") == "map" { shops["map"] = s }
 	// in 3: if coracle.Config("input") == "state" { shop = s }
 	coracle.Serve(s, coracle.Command(s.Add), coracle.Command(s.Change), coracle.Query(s.Rows), coracle.Query(s.Expected))
 }
