@@ -182,7 +182,7 @@ class Conversion(PluginTest):
             (lambda fee: setattr(module, "fee", fee), {b"users"}),
             (lambda fee: module.rates.update(fee=fee), {b"users"}),
             (lambda fee: setattr(module.settings, "fee", fee), {b"users"}),
-            (lambda fee: None, set()),
+            (lambda fee: None, {b".copies"}),
         ]:
             vars(module).update(fee=0, rates={}, settings=record(("fee", int))(0))
             type(module.settings).__module__ = __name__
@@ -192,6 +192,27 @@ class Conversion(PluginTest):
             with patch.object(database.store, "count") as count:
                 database.run_conversion(database.rows["users"], KEY, lambda: [b""])
             self.assertEqual({call.args[0] for call in count.mock_calls}, expected)
+
+    def test_an_input_changes_once_a_copy_differs_from_the_initial_value_of_its_variable(self):
+        module = ModuleType(__name__)
+        self.enterContext(patch("coracle.storage.variables.own_modules", lambda: [module]))
+
+        def restored(fee, options):
+            module.fee = 0
+            old = put(Harness(machine_of(users=(Table[int, int], table()), fee=(int, fee))), {7: 0})
+            users = Table[int, int], table(version=2, migrate=lambda *_: module.fee)
+            return upgraded(old, machine_of(options, users=users, fee=(int, 0)))._database
+
+        def inputs_of(database):
+            with patch.object(database.store, "count") as count:
+                database.run_conversion(database.rows["users"], KEY, lambda: [b""])
+            return [call.args[0] for call in count.mock_calls]
+
+        copying = {"migrate": lambda state: setattr(module, "fee", state["fee"])}
+        inputs = inputs_of(restored(0, copying))
+        counts = [[restored(fee, copying).store.count(name) for name in inputs] for fee in (0, 3)]
+        self.assertEqual(counts, [[0], [1]])
+        self.assertEqual(inputs_of(restored(3, {})), [])
 
     def test_a_conversion_reports_the_fields_of_the_state_that_it_reads(self):
         users = Table[int, int], table(version=2, migrate=lambda *_: node.plugin.state.fee)

@@ -122,14 +122,34 @@ export function withClassNames(bundle, isAuthors, originalName) {
   return lines.join("\n");
 }
 
+/** Matches a top-level `var` statement as esbuild prints it, without the keyword. */
+const VAR = /(?<=^var ).*(?:\n[ \])}].*)*/gm;
+
+/** Matches the characters of a name, in which esbuild escapes everything but ASCII. */
+const WORD = /(?:\\u\{\w+\}|[\w$\\])+/g;
+
+/**
+ * Returns the names that a `var` statement declares. The engine parses the destructuring patterns: a word is declared
+ * if `let` cannot declare it a second time.
+ * @param {string} statement
+ */
+function namesDeclaredBy(statement) {
+  for (const { index } of statement.matchAll(/ =|;/g)) {
+    const declaration = `${statement.slice(0, index)} = 0`;
+    if (!isVariable(declaration)) continue;
+    return (declaration.match(WORD) ?? []).filter((word) => isVariable(word) && !isVariable(`${word}, ${declaration}`));
+  }
+  return [];
+}
+
 /**
  * Returns a statement that lets the SDK read the author's top-level variables, each of which esbuild prints as a `var`.
  * @param {string} bundle
  * @param {(line: number) => boolean} isAuthors
  */
 export function variablesReader(bundle, isAuthors) {
-  const lines = bundle.split("\n").filter((_, index) => isAuthors(index + 1));
-  const names = lines.flatMap((text) => /^var ([^\s,;{[]+)/.exec(text)?.[1] ?? []);
+  const lines = bundle.split("\n").map((text, index) => (isAuthors(index + 1) ? text : text.replace(/^var /, "")));
+  const names = (lines.join("\n").match(VAR) ?? []).flatMap(namesDeclaredBy);
   return `coracleBuild.variables(() => [${names.join(", ")}]);`;
 }
 

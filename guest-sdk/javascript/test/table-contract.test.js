@@ -64,32 +64,60 @@ test("a conversion reports the fields of the state that it reads", () => {
   assert.deepEqual(reported, [".state.fee", ".state.later"]);
 });
 
+/** Top-level variables as esbuild prints them. The first is not the author's. */
+const VARIABLES = `var sdk = 1;
+var fee;
+var rates = new Map();
+var cache = {};
+var shop;
+var zero = 0;
+var lazy, later;
+var { short, sdk: renamed, given = sdk, ...rest } = {};
+var {
+  // sdk = 2;
+  pair: [first, , second = () => {
+    var sdk = 3;
+    return sdk;
+  }],
+  "a b": \\u00E9
+} = { pair: [] };
+var [item] = [];
+`;
+
+/** Restores a state whose `fee` is passed to `statement` as `value`. Returns what a conversion then reads. */
+function restoredWith(statement, fee) {
+  const reader = variablesReader(VARIABLES, (line) => line > 1);
+  const keep = new Function(`${VARIABLES}${reader} return (value, machine) => void (${statement});`)();
+  const machineOf = (version) =>
+    class {
+      static formerFields = { fee: keep };
+      t = new Table(Boolean, N, { version, migrate: (row) => row });
+    };
+  const [store, inputs] = [new MemoryStore(), []];
+  const [old, tables] = [new Tables(store), new Tables(store)];
+  startTables(old, store, begun(machineOf(1)));
+  old.all[0].host.put(KEY, old.all[0].layout, Buffer.from('{"n":1}'));
+  const root = begun(machineOf(2));
+  startTables(tables, store, root, () => load(root, `{"fee":${fee}}`));
+  const rows = store.copy();
+  store.count = (name) => BigInt(inputs.push(Buffer.from(name).toString()));
+  tables.convert(tables.all[0], KEY, 1, Buffer.from('{"n":1}'), false);
+  return { inputs, count: (name) => rows.count(Buffer.from(name)) };
+}
+
 test("a table counts as reading itself if the restore has copied the state to a variable", () => {
-  const source = "var fee;\nvar rates = new Map();\nvar cache = {};\nvar shop;\nvar sdk = 1;\n";
-  const reader = variablesReader(source, (line) => line < 5);
-  for (const [statement, isCopy] of [
-    ["fee = value", true],
-    ['rates.set("a", value)', true],
-    ["cache.fee = value", true],
-    ["shop = machine", false],
-    ["sdk = value", false],
-  ]) {
-    const keep = new Function(`${source}${reader} return (value, machine) => void (${statement});`)();
-    const machineOf = (version) =>
-      class {
-        static formerFields = { fee: keep };
-        t = new Table(Boolean, N, { version, migrate: (row) => row });
-      };
-    const [store, counted] = [new MemoryStore(), []];
-    const [old, tables] = [new Tables(store), new Tables(store)];
-    startTables(old, store, begun(machineOf(1)));
-    old.all[0].host.put(KEY, old.all[0].layout, Buffer.from('{"n":1}'));
-    const root = begun(machineOf(2));
-    startTables(tables, store, root, () => load(root, '{"fee":3}'));
-    store.count = (name) => BigInt(counted.push(Buffer.from(name).toString()));
-    tables.convert(tables.all[0], KEY, 1, Buffer.from('{"n":1}'), false);
-    assert.deepEqual(counted, isCopy ? ["t"] : [], statement);
+  const names = "fee cache.fee lazy later short renamed given rest first second \u00E9 item".split(" ");
+  for (const statement of ['rates.set("a", value)', ...names.map((name) => `${name} = value`)]) {
+    assert.deepEqual(restoredWith(statement, 3).inputs, ["t"], statement);
   }
+  for (const statement of ["shop = machine", "sdk = value"]) {
+    assert.deepEqual(restoredWith(statement, 3).inputs, [".copies"], statement);
+  }
+});
+
+test("an input changes once a copy differs from the initial value of its variable", () => {
+  const [equal, different] = [0, 3].map((fee) => restoredWith("zero = value", fee));
+  assert.deepEqual([equal.inputs.map(equal.count), equal.inputs.map(different.count)], [[0n], [1n]]);
 });
 
 test("only a rollback drops unknown fields, at any depth", () => {

@@ -11,7 +11,7 @@ import { TableRefusal } from "./keys.js";
 import { convertChecked } from "./lookups.js";
 import { messageOf } from "./rows.js";
 import { StateReads } from "./state-reads.js";
-import { Packed, Store, sized } from "./store.js";
+import { HostTable, Packed, Store, sized } from "./store.js";
 import { typed } from "./values.js";
 import { hasRestoreCode, haveChanged, variablesOf } from "./variables.js";
 import { unwatchAll } from "./watches.js";
@@ -25,6 +25,9 @@ const CONVERT = "coracle_convert";
 
 /** The flag of a conversion for a rollback. */
 const DROP_UNKNOWN_FIELDS = 1;
+
+/** Has a row if the restore has changed a variable. Only the temporary instance of an upgrade writes that row. */
+const COPIES = ".copies";
 
 export class Tables {
   /** @type {Rows[]} */
@@ -42,6 +45,8 @@ export class Tables {
   #root;
   /** True if the author's code has changed a variable outside the state during the restore. */
   #hasCopiedState = false;
+  /** @type {HostTable | undefined} The table `COPIES`, if the restore has watched the author's variables. */
+  #copies;
   /** The seed of conversions. All instances that one log entry restores draw the same seed. */
   #seed = new Uint32Array(4);
 
@@ -79,6 +84,8 @@ export class Tables {
     const before = this.all.some((rows) => rows.isRewritten()) && hasRestoreCode(root) && variablesOf(root);
     load?.();
     this.#hasCopiedState = before && haveChanged(before, root);
+    this.#copies = before ? new HostTable(this.store, COPIES) : undefined;
+    if (this.#hasCopiedState) this.#copies?.put("", 0, new Uint8Array(0));
     for (const [rows, map] of this.#maps) this.#move(rows, map);
     this.#maps = undefined;
     this.commit();
@@ -93,8 +100,9 @@ export class Tables {
    */
   convert(rows, key, version, value, dropsUnknown) {
     // A conversion may read a copy unnoticed. The host converts a table that reads itself at the end of the upgrade,
-    // from the final state.
-    if (this.#hasCopiedState && rows.isRewritten()) rows.count();
+    // from the final state. A copy that equals the variable's initial value shows only in a later restore, whose write
+    // to `COPIES` then restarts the backfill.
+    if (this.#copies && rows.isRewritten()) (this.#hasCopiedState ? rows : this.#copies).count();
     const draws = new Draws(this.#seed, `${rows.name} ${key}`);
     return convertChecked(draws, (lookups) => {
       this.store.call = { canWrite: false, tracksRows: true, lookups, draws };

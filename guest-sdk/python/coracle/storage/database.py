@@ -33,6 +33,8 @@ T = TypeVar("T")
 # The batch size for moving a map into a table, so that its JSON is never in memory all at once.
 MOVE_ROWS = 256
 CATALOG = b".catalog"
+# Has a row if the restore has changed a variable. Only the temporary instance of an upgrade writes that row.
+COPIES = b".copies"
 
 
 def refuse(table: str, reason: str) -> NoReturn:
@@ -68,10 +70,11 @@ class Database(Transaction):
             running.effects = effects
 
     def run_conversion(self, rows: Rows, key: bytes, conversion: Conversion) -> list[bytes]:
-        if self.has_copied_state and rows.is_rewritten():
-            # A conversion may read the copy unnoticed. The host converts a table that reads itself at the end of the
-            # upgrade, from the final state.
-            self.store.count(rows.shape.table)
+        if self.has_restore_code and rows.is_rewritten():
+            # A conversion may read a copy unnoticed. The host converts a table that reads itself at the end of the
+            # upgrade, from the final state. A copy that equals the variable's initial value shows only in a later
+            # restore, whose write to `COPIES` then restarts the backfill.
+            self.store.count(rows.shape.table if self.has_copied_state else COPIES)
 
         def run_with(lookups: Lookups, draws: Draws) -> list[bytes]:
             self.lookups, self.draws = lookups, draws
@@ -102,6 +105,8 @@ class Database(Transaction):
         before = variables() if self.has_restore_code and any(map(Rows.is_rewritten, self.rows.values())) else None
         self.run(begin, may_write=True)
         self.has_copied_state = before is not None and have_changed(before, self.state)
+        if self.has_copied_state:
+            self.store.put(COPIES, b"", 0, b"")
         databases[id(self.state)] = self
         return self.state
 

@@ -3,7 +3,7 @@ import { Integer, Table, config } from "./coracle.js";
 
 const SCHEMA = 1;
 const Row = { value: Number, time: Number };
-let copiedFee, copiedValue;
+let [copiedFee, copiedValue] = [];
 
 export default class Shop {
   static commands = { add: {}, change: {} };
