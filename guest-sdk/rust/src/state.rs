@@ -52,7 +52,7 @@ pub fn save_checked<T>(state: &T, sink: &mut impl Write) -> Result<(), Error>
 where
     T: Serialize + DeserializeOwned + Debug,
 {
-    check::save(state, |state| Some(state), sink)
+    check::write(state, |state| Some(state), sink).map(drop)
 }
 
 /// Writes the state, and returns whether `skip_serializing_if` omitted a field.
@@ -66,6 +66,13 @@ pub(crate) fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<boo
         sink.write_all(mark::TRAILER)?;
     }
     Ok(has_skipped)
+}
+
+/// Returns a snapshot as a unit test expects it, without the whitespace that only an upgrade needs.
+pub(crate) fn without_string_kinds(snapshot: Vec<u8>) -> Vec<u8> {
+    mark::strip_all_text(&snapshot)
+        .map(Vec::from)
+        .unwrap_or(snapshot)
 }
 
 /// Reads a state written by [`save`], or by any release of another language's SDK. Buffers the whole snapshot in
@@ -120,6 +127,9 @@ fn strip_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a [
 fn parse<T: DeserializeOwned>(bytes: &[u8], reports: fn() -> bool) -> Result<T, Error> {
     let text = str::from_utf8(bytes).map_err(incompatible)?;
     let (mut reader, state) = mark::reader(text).map_err(incompatible)?;
+    if mark::strip_all_text(bytes).is_some() {
+        reader.accepts_base64 = &|| false;
+    }
     reader.all().map_err(|error| match reports() {
         true => {
             let path = serde_json::to_string(&error.unknown_field_path(state));

@@ -104,7 +104,7 @@ impl<M: StateMachine> TestHost<M> {
     pub fn snapshot(&self) -> Result<Vec<u8>, Error> {
         let mut sink = Vec::new();
         self.machine.snapshot(&self.environment, &mut sink)?;
-        Ok(sink)
+        Ok(state::without_string_kinds(sink))
     }
 
     /// Returns the state machine.

@@ -78,7 +78,7 @@ pub(super) fn from_nanoseconds(digits: &str) -> Result<String> {
     Ok(format!("[{},{}]", nanos / NANOS, nanos % NANOS))
 }
 
-fn is_bytes(target: &str) -> bool {
+pub(super) fn is_bytes(target: &str) -> bool {
     let names = ["Vec<u8>", "VecDeque<u8>", "::ByteBuf", "::Bytes"];
     target.starts_with("[u8;") || names.iter().any(|name| target.ends_with(name))
 }
@@ -100,6 +100,16 @@ pub(super) fn check_raw_text(text: &str, target: &str) -> Result<()> {
         crate::environment::warn(PROBLEM);
     }
     Ok(())
+}
+
+/// Returns true for all base64 of at least one byte. Examines only the start, so that a long string costs little.
+pub(super) fn resembles_base64(text: &str) -> bool {
+    const EXAMINED_BYTES: usize = 32;
+
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=');
+    !text.is_empty()
+        && text.len().is_multiple_of(4)
+        && text.bytes().take(EXAMINED_BYTES).all(is_digit)
 }
 
 pub(super) fn base64(text: &str) -> Result<Vec<u8>> {

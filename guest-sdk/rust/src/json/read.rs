@@ -49,6 +49,8 @@ pub(crate) struct Reader<'de, 't> {
     pub(super) spans: Option<Box<Spans>>,
     /// Returns whether another fsm wrote the text. Evaluated lazily, because it may require a host call.
     pub(super) is_from_machine: &'de dyn Fn() -> bool,
+    /// Returns whether a string may be decoded as base64. Called for each such string.
+    pub(crate) accepts_base64: &'de dyn Fn() -> bool,
     /// Whether the text holds the arguments of a timer, which an earlier plugin may have written.
     pub(super) is_timer: bool,
     skips_unknown_fields: bool,
@@ -111,6 +113,7 @@ impl<'de, 't> Reader<'de, 't> {
             findings: Findings::default(),
             spans: None,
             is_from_machine: &|| false,
+            accepts_base64: &|| true,
             is_timer: false,
             skips_unknown_fields: false,
         }
@@ -142,6 +145,7 @@ impl<'de, 't> Reader<'de, 't> {
         let mut reader = Reader::of(text, self.source, &[], self.dialect, self.remaining_depth);
         (reader.is_probe, reader.parses_keys) = (self.is_probe, self.parses_keys);
         reader.is_from_machine = self.is_from_machine;
+        reader.accepts_base64 = self.accepts_base64;
         reader.is_timer = self.is_timer;
         reader.drops_unknown_fields = self.drops_unknown_fields;
         Box::new(reader)

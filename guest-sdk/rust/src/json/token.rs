@@ -10,6 +10,9 @@ use super::{Dialect, ESCAPE, Error, NAN_BITS, Reader, Result, Scanner, TAG};
 use super::{foreign, number, probe};
 use crate::Tag;
 
+const SAVED_AS_TEXT: &str = "was saved as text, but would now be read as bytes: restore its type and convert it into a \
+     field with another name, or read the text in a function for `#[serde(deserialize_with)]`";
+
 /// The kind of value that a `Deserialize` implementation requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueKind {
@@ -243,10 +246,12 @@ impl<'t> Reader<'_, 't> {
             _ => false,
         };
         let substitute = is_foreign.then(|| foreign::from_text(text, request.target));
-        Ok(substitute
-            .transpose()?
-            .flatten()
-            .map_or(token, Token::Substitute))
+        let substitute = substitute.transpose()?.flatten();
+        let is_base64 = substitute.is_some() && foreign::is_bytes(request.target);
+        if is_base64 && !text.is_empty() && !(self.accepts_base64)() {
+            return Err(Error::new(SAVED_AS_TEXT));
+        }
+        Ok(substitute.map_or(token, Token::Substitute))
     }
 
     /// Parses an object key as the boolean, number or compound value that it encodes, unless a string is requested.

@@ -40,6 +40,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) has_skipped: bool,
     /// The names of the skipped fields, if the caller needs them.
     skipped: Option<Vec<&'static str>>,
+    /// Whether a string could be read as base64, if the caller needs to know.
+    pub(crate) resembles_base64: Option<bool>,
 }
 
 impl<'s> Writer<'s> {
@@ -63,12 +65,21 @@ impl<'s> Writer<'s> {
             needs_mark: false,
             has_skipped: false,
             skipped: None,
+            resembles_base64: None,
         }
     }
 
     /// Writes a state without the marker line. The returned writer reports tables, skipped fields and the use of tags.
     pub(crate) fn state<T: Serialize>(state: &T, sink: &'s mut dyn Write) -> Result<Self> {
         let mut writer = Self::new(Vec::with_capacity(USUAL_ROW_BYTES), Some(sink));
+        writer.value(state)?;
+        writer.flush().map(|()| writer)
+    }
+
+    /// Like [`Self::state`], but also sets `resembles_base64`.
+    pub(crate) fn snapshot<T: Serialize>(state: &T, sink: &'s mut dyn Write) -> Result<Self> {
+        let mut writer = Self::new(Vec::new(), Some(sink));
+        writer.resembles_base64 = Some(false);
         writer.value(state)?;
         writer.flush().map(|()| writer)
     }
@@ -335,6 +346,9 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
             self.is_raw = false;
             self.put(text);
             return Ok(());
+        }
+        if self.resembles_base64 == Some(false) {
+            self.resembles_base64 = Some(super::foreign::resembles_base64(text));
         }
         if text.len() > self.limit {
             self.flush()?;

@@ -170,7 +170,8 @@ impl<M: Methods> MethodHost<M> {
     /// Fails if the state cannot be saved.
     pub fn snapshot(&self) -> Result<Vec<u8>, Error> {
         let mut sink = Vec::new();
-        self.machine.save(&mut sink).map(|()| sink)
+        self.machine.save(&mut sink)?;
+        Ok(state::without_string_kinds(sink))
     }
 
     /// Returns the state machine.

@@ -3,6 +3,7 @@
 //! Only a round trip can detect an omitted field that is restored with a different value, or an untagged enum that is
 //! restored as a different variant.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,7 +12,7 @@ use std::io::{self, Write};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::mark;
-use crate::json::{Dialect, Reader, normalize_name, step};
+use crate::json::{Dialect, Reader, Writer, normalize_name, step};
 use crate::{Error, Value};
 
 /// A node does not read a larger state back: three copies could exceed the memory limit and prevent every export.
@@ -58,7 +59,8 @@ pub trait WithoutDebug {
 
 impl<T> WithoutDebug for &Shown<'_, T> {}
 
-/// Implements [`save_checked`](super::save_checked) without requiring `Debug`.
+/// Writes a machine's snapshot: the output of [`save_checked`](super::save_checked), and a mark if its text could be
+/// mistaken for bytes. Does not require `Debug`.
 ///
 /// # Errors
 /// Fails if the state cannot be written, or would be restored with different values.
@@ -67,37 +69,65 @@ pub fn save<T: Serialize + DeserializeOwned>(
     debug: fn(&T) -> Option<&dyn Debug>,
     sink: &mut dyn Write,
 ) -> Result<(), Error> {
+    if write(state, debug, sink)? {
+        sink.write_all(mark::ALL_TEXT)?;
+    }
+    Ok(())
+}
+
+/// Writes and verifies a state. Returns whether it has strings that resemble base64, and reads none of them as bytes.
+pub(super) fn write<T: Serialize + DeserializeOwned>(
+    state: &T,
+    debug: fn(&T) -> Option<&dyn Debug>,
+    sink: &mut dyn Write,
+) -> Result<bool, Error> {
     let mut tee = Tee {
         sink,
         copy: Vec::new(),
         is_truncated: false,
     };
-    let has_skipped = super::write(state, &mut tee)?;
+    let Writer {
+        needs_mark,
+        has_skipped,
+        resembles_base64,
+        ..
+    } = Writer::snapshot(state, &mut tee)?;
+    if needs_mark {
+        tee.write_all(mark::TRAILER)?;
+    }
+    // A custom `Serialize` may write bytes as base64 and rely on the reader to decode them.
+    let has_ambiguous_text = Cell::new(resembles_base64 == Some(true));
+    let accepts_base64 = || {
+        has_ambiguous_text.set(false);
+        true
+    };
     if tee.is_truncated {
-        if has_skipped || has_hidden_types::<T>(&tee.copy) {
+        if has_hidden_types::<T>(&tee.copy, &accepts_base64) || has_skipped {
             crate::environment::warn(UNCHECKED);
         }
-        return Ok(());
+        return Ok(has_ambiguous_text.get());
     }
     let Ok(saved) = String::from_utf8(tee.copy) else {
-        return Ok(());
+        return Ok(false);
     };
     // Ignore read errors: a corrected build may be able to read the state, and the host reports failed restores.
     let mut reader = mark::reader(&saved)?.0.shallow();
-    match reader.all::<T>() {
-        Ok(back) if has_skipped || reader.has_buffered() => {
-            compare([state, &back], debug, &saved, reader.has_buffered())
-        }
-        _ => Ok(()),
+    reader.accepts_base64 = &accepts_base64;
+    if let Ok(back) = reader.all::<T>()
+        && (has_skipped || reader.has_buffered())
+    {
+        compare([state, &back], debug, &saved, reader.has_buffered())?;
     }
+    Ok(has_ambiguous_text.get())
 }
 
 /// Whether the start of a state has a value that serde buffers, such as an untagged enum.
-fn has_hidden_types<T: DeserializeOwned>(start: &[u8]) -> bool {
+fn has_hidden_types<T: DeserializeOwned>(start: &[u8], accepts_base64: &dyn Fn() -> bool) -> bool {
     let text = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let mut reader = Reader::new(text, Dialect::Marked)
         .shallow()
         .without_probes();
+    reader.accepts_base64 = accepts_base64;
     // Reading fails where the text is truncated.
     drop(reader.all::<T>());
     reader.has_buffered()

@@ -11,6 +11,15 @@ const PREFIX: &str = "{\"~#state\":";
 /// The marker that this SDK appends to a state with type tags.
 pub(super) const TRAILER: &[u8] = b"\n{\"~#state\":1}";
 
+/// The trailing whitespace that says that the writer reads no string as bytes (docs/reference/state-form.md).
+pub(super) const ALL_TEXT: &[u8] = b"\t\t\t \t\t   \t \t \t\t\t   \t  \t\t\t\t\t\t   \t\r";
+
+/// Returns the snapshot without [`ALL_TEXT`], if that mark is all of its trailing whitespace.
+pub(super) fn strip_all_text(snapshot: &[u8]) -> Option<&[u8]> {
+    let state = snapshot.trim_ascii_end();
+    (&snapshot[state.len()..] == ALL_TEXT).then_some(state)
+}
+
 #[derive(Deserialize)]
 struct Mark {
     #[serde(rename = "~#state")]
