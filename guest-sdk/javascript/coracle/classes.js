@@ -99,6 +99,8 @@ export class Classes {
       this.layout(Class);
     }
     this.layout(Machine);
+    /** The prototypes that have a layout in every instance of the plugin. */
+    this.initial = new Set(this.layouts.keys());
   }
 
   /** @param {string} name @param {unknown} value */

@@ -5,6 +5,7 @@ import { CONTENTS } from "./bases.js";
 import { LOCKS, NARROW_BY_NAME, ROW_PART, VIEWS, keepTuple, lockContents } from "./narrow.js";
 import { keysOf, parse } from "./parse.js";
 import { Faults, StateError } from "./places.js";
+import { SAVED_AS_BYTES, SavedKinds, stringMarks } from "./string_kinds.js";
 import { MAP, SET, bareKey, valueOf } from "./types.js";
 
 /** @import { Classes, Layout, Root } from "./classes.js" */
@@ -37,12 +38,13 @@ const SLICE = 256;
  * @param {string | Iterable<string>} text The snapshot, whole or in chunks.
  */
 export function load(root, text) {
-  const { state, mark, isExact } = parse(typeof text === "string" ? [text] : text);
+  const { state, mark, isExact, spaces } = parse(typeof text === "string" ? [text] : text);
   if (mark && mark["~#state"] !== 1) {
     throw new StateError(`the state has format ${mark["~#state"]}, but this SDK supports only format 1`);
   }
   if (!isPlain(state)) throw new StateError("the snapshot is in an unrecognized format: expected a JSON object");
-  new Reader(root, mark, isExact).machine(state);
+  const haveKindsChanged = spaces.includes("\r") && spaces !== stringMarks(root);
+  new Reader(root, mark, isExact).machine(state, haveKindsChanged ? new SavedKinds(spaces, Boolean(mark)) : undefined);
 }
 
 /**
@@ -107,6 +109,8 @@ class Reader {
   #repeats = 0;
   /** @type {RowOptions} */
   #options = {};
+  /** @type {SavedKinds | undefined} */
+  #kinds;
 
   /** @param {Root} root @param {any} mark @param {boolean} isExact True if the input contains integers beyond 2^53. */
   constructor(root, mark, isExact) {
@@ -116,8 +120,9 @@ class Reader {
     this.isPlain = !mark && !isExact;
   }
 
-  /** @param {any} state */
-  machine(state) {
+  /** @param {any} state @param {SavedKinds} [kinds] */
+  machine(state, kinds) {
+    this.#kinds = kinds;
     const { root } = this;
     const saved = [...root.first].filter(
       ([name, first]) => !first.code && !first.isUndefined && !root.unsaved.has(name),
@@ -456,13 +461,16 @@ class Reader {
    */
   #fields(object, raw, owner, layout, place, expected, given = new Set()) {
     const unknown = [];
+    const kinds = this.#kinds;
+    const ownerName = owner === layout ? layout.name : "";
     for (const key of Object.keys(raw)) {
       const old = this.#key(key);
       const name = layout.former.has(old) ? layout.former.get(old) : old;
       if (this.#options.dropsUnknown && key === old && !mayUseField(layout, object, old)) continue;
       const here = { up: place, key };
       if (typeof name === "function") {
-        this.#converted(raw[key], owner.typeOf(old), here, (value) => {
+        const type = kinds ? kinds.guarded(ownerName, old, owner.typeOf(old)) : owner.typeOf(old);
+        this.#converted(raw[key], type, here, (value) => {
           for (const [field, item] of Object.entries(name(value, object) ?? {})) {
             if (!owner.takes(field) && !owner.isOpen) {
               throw new Misfit(`\`formerFields\` produces ${field}, which is not a field`);
@@ -474,7 +482,11 @@ class Reader {
       } else if (typeof name === "string" && !(owner === this.root && this.root.unsaved.has(name))) {
         if (given.has(name)) this.faults.add(here, `the state has two fields that would become ${name}`);
         given.add(name);
-        const value = this.#read(raw[key], owner.typeOf(name), place, key);
+        const type = kinds ? kinds.guarded(ownerName, old, owner.typeOf(name)) : owner.typeOf(name);
+        if (kinds?.losesBytes(ownerName, old, type, raw[key]) && !this.#isLenient) {
+          if (owner.takes(name) || owner.isOpen) this.faults.add(here, SAVED_AS_BYTES);
+        }
+        const value = this.#read(raw[key], type, place, key);
         // The contents of a built-in base are copied, so they must be fully populated first.
         if (name === CONTENTS && layout.base) {
           this.#finishes.push(() => this.#guarded(here, () => assign(object, layout, name, value)));

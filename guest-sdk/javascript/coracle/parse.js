@@ -21,15 +21,15 @@ export const keysOf = (object) => orders.get(object) ?? Object.keys(object);
 /**
  * Parses the chunks of a snapshot. Throws a StateError if they are not JSON.
  * @param {Iterable<string>} pieces
- * @returns {{ state: any, mark: any, isExact: boolean }} `mark` is the header. `isExact` is true if there are integers
- *   beyond 2^53.
+ * @returns {{ state: any, mark: any, isExact: boolean, spaces: string }} `mark` is the header. `isExact` is true if
+ *   there are integers beyond 2^53. `spaces` is the trailing whitespace.
  */
 export function parse(pieces) {
   const parser = new Parser();
   try {
     for (const piece of pieces) parser.add(piece);
     const [state, mark] = parser.end();
-    return { state, mark, isExact: parser.isExact };
+    return { state, mark, isExact: parser.isExact, spaces: parser.spaces };
   } catch (error) {
     const { message, reason } = /** @type {any} */ (error);
     throw new StateError(`the snapshot is in an unrecognized format: ${message ?? reason}`);
@@ -38,6 +38,7 @@ export function parse(pieces) {
 
 class Parser {
   isExact = false;
+  spaces = "";
   /**
    * The stack of unfinished long collections, each with the text that precedes it.
    * @type {{ whole: any, outer: string[] }[]}
@@ -75,6 +76,13 @@ class Parser {
     return this.#texts.splice(0).join("");
   }
 
+  /** @param {string} all */
+  #trimmed(all) {
+    const text = all.trimEnd();
+    this.spaces = all.slice(text.length);
+    return text.trimStart();
+  }
+
   #endRun() {
     const whole = this.#open.at(-1)?.whole;
     if (!whole) throw new SyntaxError("unexpected delimiter outside an array or object");
@@ -101,7 +109,7 @@ class Parser {
   end() {
     if (this.#open.length > 0) throw new SyntaxError("unexpected end of input");
     this.#texts.push(this.#rest);
-    const text = this.#takeText().trim();
+    const text = this.#trimmed(this.#takeText());
     const isFirst = text.startsWith(MARK);
     const cut = isFirst ? text.indexOf("\n") : text.lastIndexOf(`\n${MARK}`);
     try {

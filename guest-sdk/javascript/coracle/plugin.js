@@ -21,6 +21,7 @@ import { load } from "./load.js";
 import { StateError } from "./places.js";
 import { Eventual, drain, enqueue, isAsync, settled, takeOver } from "./promise.js";
 import { save } from "./save.js";
+import { stringMarks } from "./string_kinds.js";
 import { config, world } from "./world.js";
 
 /** @typedef {{ read(most: number): Uint8Array }} Source */
@@ -114,7 +115,7 @@ export function start(Machine, name, version, dispatcher) {
     }),
 
     snapshot: guarded((sink) => {
-      for (const piece of settled(machine.snapshot?.()) ?? pieces(save(root))) {
+      for (const piece of settled(machine.snapshot?.()) ?? pieces([...save(root), stringMarks(root)])) {
         sink.write(typeof piece === "string" ? toBytes(piece) : piece);
       }
     }),

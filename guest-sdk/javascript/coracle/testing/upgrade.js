@@ -3,6 +3,7 @@
 import { Refusal } from "../endings.js";
 import { load } from "../load.js";
 import { save } from "../save.js";
+import { stringMarks } from "../string_kinds.js";
 import { isAnswer } from "./network.js";
 import { partsOf } from "./timers.js";
 
@@ -37,7 +38,7 @@ export function checkUpgrade(definition, { queue }, timers, store) {
 /** @param {Root} root */
 export function snapshotOf(root) {
   /** @type {Iterable<string | Uint8Array>} */
-  const saved = root.machine.snapshot?.() ?? save(root);
+  const saved = root.machine.snapshot?.() ?? [...save(root), stringMarks(root)];
   if (saved instanceof Promise) throw new TypeError("a Harness cannot wait for snapshot(): remove its `async`");
   return Array.from(saved, (piece) => new Uint8Array(Buffer.from(piece)));
 }

@@ -81,6 +81,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/schema.js" = "javascript/coracle/schema.js"
         "coracle/sends.js" = "javascript/coracle/sends.js"
         "coracle/standard.js" = "javascript/coracle/standard.js"
+        "coracle/string_kinds.js" = "javascript/coracle/string_kinds.js"
         "coracle/survey.js" = "javascript/coracle/survey.js"
         "coracle/table.js" = "javascript/coracle/table.js"
         "coracle/tables/catalog.js" = "javascript/coracle/tables/catalog.js"
