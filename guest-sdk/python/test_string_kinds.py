@@ -38,6 +38,8 @@ class StringKinds(unittest.TestCase):
             (Stage, Stage.PAID, bytes),
             (list[str], ["paid"], set[bytes]),
             (tuple[int, str], (1, "paid"), tuple[int, bytes]),
+            (tuple[str, str], ("paid", "paid"), list[bytes]),
+            (list[bytes], [b"abc"], tuple[str]),
             (dict[int, bytes], {1: b"abc"}, dict[int, str]),
             (dict[str, int], {"paid": 1}, dict[bytes, int]),
             (dict[tuple[int, str], int], {(1, "paid"): 1}, dict[tuple[int, bytes], int]),
@@ -62,6 +64,15 @@ class StringKinds(unittest.TestCase):
         as_text = self.upgrade(bytes, b"abc", str, migrate=lambda s: {"value": b64decode(s["value"]).decode()})
         self.assertEqual(as_text, "abc")
 
+    def test_a_converted_value_may_equal_the_base64_of_another(self) -> None:
+        def upgrade(convert: Any) -> Any:
+            saved = [b"abc", b"YWJj"]
+            return self.upgrade(list[bytes], saved, list[str], migrate=lambda s: {"value": convert(s["value"])})
+
+        self.assertEqual(upgrade(lambda saved: [b64decode(each).decode() for each in saved]), ["abc", "YWJj"])
+        self.assertRaises(Refused, upgrade, lambda saved: ["abc", saved[1]])
+        self.assertRaises(Refused, upgrade, lambda saved: [each.encode().decode() for each in saved])
+
     def test_a_change_that_keeps_the_value_is_accepted(self) -> None:
         changes: list[tuple[Any, Any, Any]] = [
             (bytes, b"abc", bytearray),
@@ -73,6 +84,7 @@ class StringKinds(unittest.TestCase):
         ]
         for before, value, after in changes:
             self.assertEqual(self.upgrade(before, value, after), value)
+        self.assertEqual(self.upgrade(tuple[bytes, str | None], (b"abc", None), list[bytes | None]), [b"abc", None])
 
     def test_a_state_without_marks_is_read_as_before(self) -> None:
         self.assertEqual(build(bytes, b"").restore(BytesIO(b'{"value":"YWJj"}')).value, b"abc")

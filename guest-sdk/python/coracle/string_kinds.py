@@ -26,6 +26,8 @@ OPPOSITE = {TEXT: BYTES, BYTES: TEXT}
 ITEM, KEY = "[]", "{}"
 # The limit on the types that are examined, outermost first.
 MAX_TYPES = 4096
+# The positions that are examined in a saved tuple that has become a list.
+POSITIONS = [f"[{position}]" for position in range(16)]
 
 Path = tuple[str, ...]
 # The places of strings, with their kinds. In a union of records, a place may have both kinds.
@@ -73,6 +75,19 @@ def marks(cls: type) -> bytes:
     return b"".join([mark(path, kind) for path, kind in of_machine.get(cls, {})])
 
 
+def former_paths(path: Path) -> Iterator[Path]:
+    """Yields a path, and the paths that it had if one of its lists was a tuple, or one of its tuples a list."""
+    yield path
+    for at, step in enumerate(path):
+        for former in POSITIONS if step == ITEM else [ITEM] if step[0] == "[" else []:
+            yield (*path[:at], former, *path[at + 1 :])
+
+
+def is_unconverted(before: list[str], after: list[str]) -> bool:
+    """One equal string proves nothing, because a converted value may equal the saved form of another value."""
+    return bool(after) and ({*after} <= {*before} or not {*map(id, before)}.isdisjoint(map(id, after)))
+
+
 class Check:
     """Compares the marks of a snapshot with the types of this build."""
 
@@ -90,17 +105,19 @@ class Check:
         """Returns a migration that also raises `StateError` if it leaves a string whose kind has changed."""
         found = set(bytes(self.spaces).splitlines(keepends=True))
         changed = [
-            (path, kind)
+            (former, path, kind)
             for path, kind in self.kinds
-            if mark(path, OPPOSITE[kind]) in found and (path, OPPOSITE[kind]) not in self.kinds
-            if mark(path, kind) not in found
+            if found and mark(path, kind) not in found and (path, OPPOSITE[kind]) not in self.kinds
+            for former in former_paths(path)
+            if mark(former, OPPOSITE[kind]) in found and (former, OPPOSITE[kind]) not in self.kinds
+            if mark(former, kind) not in found
         ]
 
         def checked(state: Any) -> Any:
-            saved = [set(strings_at(state, path)) for path, _ in changed]
+            saved = [[*strings_at(state, former)] for former, _, _ in changed]
             answer = migrate(state) if migrate else None
-            for (path, kind), before in zip(changed, saved):
-                if not before.isdisjoint(strings_at(state if answer is None else answer, path)):
+            for (_, path, kind), before in zip(changed, saved):
+                if is_unconverted(before, [*strings_at(state if answer is None else answer, path)]):
                     reason = (
                         f"{''.join(path)[1:]} was saved as {OPPOSITE[kind]}, but would now be read as {kind}: restore "
                         "its type, or convert it in `@machine(migrate=...)`, which sees bytes as base64"

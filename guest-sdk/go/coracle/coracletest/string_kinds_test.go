@@ -51,6 +51,34 @@ func TestAChangeBetweenTextAndBytesIsRefused(t *testing.T) {
 	shows(t, "paid", string(h.State().(*renamedHolder).Data))
 }
 
+func TestOnlyASavedStringPreventsAChangeBetweenTextAndBytes(t *testing.T) {
+	h := New(t, holding[any]([]byte("abc")))
+	h.must(h.Upgrade(holding([]byte{})))
+	shows(t, "abc", string(h.State().(*holder[[]byte]).Value))
+
+	type pair[T any] struct {
+		Name string
+		Key  T
+	}
+	for _, builds := range [][2]func(){
+		{holding([]string{}), holding([][]byte{})},
+		{holding([][]byte(nil)), holding([]string{})},
+		{holding(map[string]pair[string]{"paid": {"paid", ""}}), holding(map[string]pair[[]byte]{})},
+	} {
+		h := New(t, builds[0])
+		h.must(h.Upgrade(builds[1]))
+	}
+	shared := &pair[string]{Key: "paid"}
+	for _, builds := range [][2]func(){
+		{holding[any]("paid"), holding([]byte{})},
+		{holding([]any{[]byte("abc"), nil, "paid"}), holding([][]byte{})},
+		{holding([]*pair[string]{shared, shared}), holding([]*pair[[]byte]{})},
+		{holding(map[[1]int]string{{1}: "paid"}), holding(map[[1]int][]byte{})},
+	} {
+		failsWith(t, New(t, builds[0]).Upgrade(builds[1]), "was saved as text")
+	}
+}
+
 func TestAMapThatBecomesATableKeepsTheKindOfItsStrings(t *testing.T) {
 	type inMemory struct{ Rows map[int]valueRow[string] }
 	h := New(t, serving[inMemory]())
