@@ -23,6 +23,10 @@ const PRIVATE_MODE: u32 = 0o700;
 /// The maximum number of names tried for a temporary file. A name may be taken by a killed run or a concurrent writer.
 const MAX_TEMP_FILES: u32 = 1000;
 
+/// The suffix that a prune adds to a chunk's name before it deletes the chunk. The temporary files of writers are
+/// numbered from 1.
+pub(crate) const DELETING: &str = "#0";
+
 #[derive(Debug)]
 pub(crate) struct Folder {
     root: PathBuf,
@@ -73,7 +77,15 @@ impl Folder {
 
     /// Reads a file. The inner error is the file's length, if that exceeds `max_bytes`.
     pub(crate) fn read(&self, path: &str, max_bytes: u64) -> io::Result<Result<Vec<u8>, u64>> {
-        let file = File::open(self.root.join(path))?;
+        let file = match File::open(self.root.join(path)) {
+            // A prune that was killed in `remove_chunk` may have renamed a chunk that a newer backup needs.
+            Err(error)
+                if error.kind() == ErrorKind::NotFound && parse_chunk_path(path).is_some() =>
+            {
+                File::open(self.root.join(format!("{path}{DELETING}")))?
+            }
+            opened => opened?,
+        };
         let length = file.metadata()?.len();
         if length > max_bytes {
             return Ok(Err(length));
@@ -231,9 +243,8 @@ impl Folder {
 /// A system call can stall for longer than the lock lasts, and a new backup may use the chunk by then. The chunk is
 /// therefore first renamed to a temporary file, which can be undone.
 fn remove_chunk(path: &Path, holds_lock: impl Fn() -> bool) -> io::Result<()> {
-    // The temporary files of writers are numbered from 1.
     let mut temp_path = path.as_os_str().to_owned();
-    temp_path.push("#0");
+    temp_path.push(DELETING);
     match fs::rename(path, &temp_path) {
         // A full disk may have no space for the new name, and pruning must still free space.
         Err(error)

@@ -17,7 +17,9 @@ use crate::lock::Lease;
 use crate::manifest::{HEAD_BYTES, MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
 use crate::published::{COMPLETE, PUBLISHED, RECORD_EXTENSION, RecordChanges};
-use crate::repository::{EXTENSION, chunk_path, manifest_path, parse_chunk_path};
+use crate::repository::{
+    EXTENSION, chunk_path, manifest_path, parse_chunk_path, parse_renamed_chunk_path,
+};
 use crate::store::{BACKUPS, CHUNKS, FileMetadata};
 use crate::{Error, Hash, Location, Manifest, Repository, Survey, lock};
 
@@ -285,9 +287,13 @@ impl Repository {
             .into_iter()
             .map(|id| (id, false))
             .collect();
+        let is_only_copy = |file: &FileMetadata| {
+            parse_renamed_chunk_path(&file.path)
+                .is_some_and(|id| needed.contains(&id) && !survey.listed.contains_key(&id))
+        };
         for temp_file in temp_files
             .into_iter()
-            .filter(|temp_file| is_idle || is_old(temp_file.written))
+            .filter(|temp_file| (is_idle || is_old(temp_file.written)) && !is_only_copy(temp_file))
         {
             plan.files.push(temp_file.path);
             plan.pruned.freed_bytes += temp_file.bytes;

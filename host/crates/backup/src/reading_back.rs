@@ -171,6 +171,7 @@ mod tests {
             listed: (0..1000_u32)
                 .map(|number| (Hash::of(&number.to_le_bytes()), listed))
                 .collect(),
+            renamed_chunks: BTreeSet::new(),
             findings: Default::default(),
         };
         let mut read = BTreeSet::new();

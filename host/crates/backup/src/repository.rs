@@ -2,7 +2,7 @@
 //!
 //! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,6 +12,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use crate::findings::FindingsUpdate;
+use crate::folder::DELETING;
 use crate::manifest::{HEAD_BYTES, MAX_MANIFEST_BYTES, envelope};
 use crate::marker::{self, MARKER, MarkerStatus};
 use crate::store::{BACKUPS, CHUNKS, FileMetadata, Store};
@@ -204,14 +205,24 @@ impl Repository {
 
     /// Lists the stored chunks, ignoring unrelated files.
     pub(crate) async fn listed(&self) -> Result<BTreeMap<Hash, ChunkMetadata>, Error> {
+        Ok(self.listed_and_renamed().await?.0)
+    }
+
+    /// Lists the stored chunks, and separately those that a prune has renamed in order to delete them. A renamed chunk
+    /// is still readable, but a new backup must not rely on it.
+    pub(crate) async fn listed_and_renamed(
+        &self,
+    ) -> Result<(BTreeMap<Hash, ChunkMetadata>, BTreeSet<Hash>), Error> {
         let (mut chunks, mut files) = (BTreeMap::new(), self.store.list(CHUNKS));
+        let mut renamed = BTreeSet::new();
         while let Some(file) = files.try_next().await? {
             let (bytes, written) = (file.bytes, file.written);
             chunks.extend(
                 parse_chunk_path(&file.path).map(|id| (id, ChunkMetadata { bytes, written })),
             );
+            renamed.extend(parse_renamed_chunk_path(&file.path));
         }
-        Ok(chunks)
+        Ok((chunks, renamed))
     }
 
     /// Runs `work` on the blocking thread pool.
@@ -253,4 +264,9 @@ pub(crate) fn chunk_path(id: Hash) -> String {
 /// Returns the chunk id for `path`, if it is a valid chunk path.
 pub(crate) fn parse_chunk_path(path: &str) -> Option<Hash> {
     Hash::parse(path.rsplit('/').next()?).filter(|id| chunk_path(*id) == path)
+}
+
+/// Returns the id of a chunk that a prune has renamed in order to delete it.
+pub(crate) fn parse_renamed_chunk_path(path: &str) -> Option<Hash> {
+    parse_chunk_path(path.strip_suffix(DELETING)?)
 }

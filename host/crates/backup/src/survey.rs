@@ -33,6 +33,8 @@ pub struct Survey {
     /// A manifest that was listed, and was gone when it was read.
     pub(crate) vanished: Option<String>,
     pub(crate) listed: BTreeMap<Hash, ChunkMetadata>,
+    /// The chunks that a prune has renamed, but not deleted.
+    pub(crate) renamed_chunks: BTreeSet<Hash>,
     pub(crate) findings: Findings,
     pub(crate) published: Published,
 }
@@ -68,7 +70,7 @@ impl Survey {
         (mut manifest, checksum): (Manifest, Hash),
     ) {
         let hurt = manifest.chunks().find_map(|id| {
-            let how = match self.listed.contains_key(&id) {
+            let how = match self.listed.contains_key(&id) || self.renamed_chunks.contains(&id) {
                 false => "is missing",
                 true if self.findings.hurt.contains(&id) => "is damaged, archived or unreadable",
                 true => return None,
@@ -114,6 +116,7 @@ impl Repository {
             }
             _ => BTreeSet::new(),
         };
+        let (listed, renamed_chunks) = self.listed_and_renamed().await?;
         let mut survey = Survey {
             backups: Vec::new(),
             unread: Vec::new(),
@@ -121,7 +124,8 @@ impl Repository {
             link_targets,
             has_renamed: false,
             vanished: None,
-            listed: self.listed().await?,
+            listed,
+            renamed_chunks,
             findings: self.findings().await?,
             published,
         };

@@ -267,6 +267,24 @@ async fn no_damage_to_the_marker_closes_a_repository_or_opens_it_to_another_key(
 }
 
 #[tokio::test]
+async fn a_backup_survives_a_stalled_prune_that_renames_its_chunk_and_is_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::create(&at(folder.path()), None).await.unwrap();
+    back_up(&repository, FIRST, &["boat"]).await;
+    let chunk = chunk_files(folder.path()).remove(0);
+    fs::rename(&chunk, format!("{}#0", chunk.display())).unwrap();
+
+    remove(&repository, &[]).await.unwrap();
+
+    assert_eq!(read(&repository, FIRST).await.unwrap(), "boat");
+    assert_eq!(repository.survey().await.unwrap().backups[0].hurt, None);
+    // A new backup writes its own copy, because the first prune might still be running.
+    back_up(&repository, SECOND, &["boat"]).await;
+    remove(&repository, &[]).await.unwrap();
+    assert_eq!(chunk_files(folder.path()), [chunk]);
+}
+
+#[tokio::test]
 async fn a_flipped_bit_makes_no_manifest_one_of_a_newer_release() {
     let folder = tempfile::tempdir().unwrap();
     let repository = Repository::create(&at(folder.path()), None).await.unwrap();
