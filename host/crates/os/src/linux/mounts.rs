@@ -8,12 +8,26 @@ const TEMPORARY_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Parts of the source paths of a `PrivateTmp=` directory and of an `emptyDir` volume.
 const PRIVATE_SOURCES: [&str; 2] = ["/systemd-private-", "/kubernetes.io~empty-dir/"];
 
-/// Returns whether `path` is in a temporary directory that is deleted with this service. The path need not exist.
+/// Shared memory, which systemd clears when its owner logs out, and which is private in a container.
+const SHARED_MEMORY: &str = "/dev/shm";
+
+/// The paths that Docker, Podman and Kubernetes create in a container.
+const CONTAINER_MARKERS: [&str; 3] = [
+    "/.dockerenv",
+    "/run/.containerenv",
+    "/var/run/secrets/kubernetes.io",
+];
+
+/// Returns whether `path` is in shared memory, or in a temporary directory that is deleted with this service. The path
+/// need not exist.
 pub fn is_in_private_tmp(path: &Path) -> bool {
     let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
     let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
-    // A container ends with its first process, and so does its tmpfs.
-    let is_container = std::process::id() == 1;
+    // A container's tmpfs is deleted when the container stops.
+    let has_marker = CONTAINER_MARKERS
+        .iter()
+        .any(|marker| Path::new(marker).exists());
+    let is_container = std::process::id() == 1 || has_marker;
     existing.is_some_and(|path| is_private(&String::from_utf8_lossy(&mounts), &path, is_container))
 }
 
@@ -29,8 +43,9 @@ fn is_private(mountinfo: &str, path: &Path, is_container: bool) -> bool {
         .max_by_key(|(_, point, _)| point.len());
     innermost.is_some_and(|(source, point, is_tmpfs)| {
         let has_private_source = PRIVATE_SOURCES.iter().any(|part| source.contains(part));
-        TEMPORARY_DIRECTORIES.contains(&point.as_str())
-            && (has_private_source || is_container && is_tmpfs)
+        let is_private_tmp = TEMPORARY_DIRECTORIES.contains(&point.as_str())
+            && (has_private_source || is_container && is_tmpfs);
+        is_private_tmp || point == SHARED_MEMORY && is_tmpfs
     })
 }
 
@@ -55,6 +70,13 @@ mod tests {
             let found = is_private(mounts, Path::new(path), false);
             assert_eq!(found, expected, "{path}");
         }
+    }
+
+    #[test]
+    fn shared_memory_is_always_temporary() {
+        let mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw
+2 1 0:9 / /dev/shm rw,nosuid - tmpfs tmpfs rw";
+        assert!(is_private(mounts, Path::new("/dev/shm/backups"), false));
     }
 
     #[test]

@@ -34,8 +34,8 @@ pub(super) enum OpenError {
     #[error("{0} is gone or not mounted here: mount it on every node, or set the schedule again")]
     Gone(Location),
     #[error(
-        "{0} is in the node's private temporary directory, which is deleted when the service stops: choose a \
-         directory outside /tmp and /var/tmp"
+        "{0} is in the node's private temporary directory or in shared memory, which do not outlast the service: \
+         choose a directory outside /tmp, /var/tmp and /dev/shm"
     )]
     Temporary(Location),
     #[error("the key or the location was not read: {0}")]
