@@ -131,8 +131,9 @@ fn the_index_goes_on_above_the_file_or_above_what_is_asked_for() {
         );
     }
 
-    let (last, high) = (put(&cluster, "c"), path(&cluster, "c.snapshot"));
+    let high = path(&cluster, "c.snapshot");
     cluster.coracle_ok(&["snapshot", "save", "c", &high]);
+    let last = (0..20).map(|_| put(&cluster, "c")).max().unwrap();
     cluster.coracle_ok(&["fsm", "create", "d", "--from-snapshot", &high]);
     assert!(
         put(&cluster, "d") > last,

@@ -227,7 +227,7 @@ impl Create {
         (file, image): (&Path, &SnapshotMetadata),
         spec: &CreateFsm,
     ) -> Result<FsmInfo, Failure> {
-        let wanted = self.index_above.unwrap_or_else(|| image.unused_index());
+        let wanted = self.index_above.map_or_else(|| image.unused_index(), Ok)?;
         let (name, index) = (&self.name, image.index.max(wanted));
         let existed = client
             .list_fsms()

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use coracle_client::{Client, DigestHex, MAX_INDEX_ABOVE, PROXY_BODY_BYTES, SnapshotInfo};
+use coracle_client::{Client, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Limits, is_first_epoch, printable};
 use coracle_driver::fsm::SnapshotHeader;
@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::super::progress::{self, Progress, Unit};
 use super::super::times::format_timestamp;
 use super::super::{Failure, console, display, upload};
+use coracle_node::backup::saved::MAX_BASE;
 use coracle_node::config::within_ceilings;
 use coracle_node::files::{make_private, private_file};
 use coracle_node::migration::saved;
@@ -125,14 +126,18 @@ pub(in super::super) fn inspect(path: &Path) -> Result<SnapshotMetadata, Failure
 
 impl SnapshotMetadata {
     /// Returns an index above any that the saved fsm can have reached by now, as the restore of a backup does. No log
-    /// appends a million entries per second. Near the maximum index, returns the snapshot's own index.
-    pub(in super::super) fn unused_index(&self) -> u64 {
+    /// appends a million entries per second.
+    pub(in super::super) fn unused_index(&self) -> Result<u64, Failure> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = (now.unwrap_or_default() + CLOCK_SLACK).as_micros() as u64;
         let lead = self.index.saturating_sub(self.time / 1000);
         match now.saturating_add(lead) {
-            index if index <= MAX_INDEX_ABOVE => index.max(self.index),
-            _ => self.index,
+            index if index <= MAX_BASE => Ok(index.max(self.index)),
+            _ => Err(Failure::usage(format!(
+                "the snapshot's index {} leaves no room for the indexes that its fsm may have used since: pass \
+                 `--index-above 0` if fencing tokens may repeat",
+                self.index
+            ))),
         }
     }
 

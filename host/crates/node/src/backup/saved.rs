@@ -31,7 +31,7 @@ const CLOCK_SLACK: u64 = 60_000_000;
 
 /// The maximum `index_above`. It exceeds the user-facing limit, so that backups of an fsm created at that limit can be
 /// restored. All indexes stay below 2^53, which JSON and JavaScript represent exactly.
-pub(crate) const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
+pub const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
 
 /// The maximum size of a reassembled plugin. No node accepts a larger one.
 const MAX_PLUGIN_BYTES: usize = 1 << 30;
