@@ -36,7 +36,8 @@ export function upgradeProgress(signal, fsm) {
  */
 export async function changePlugin(url, request) {
   try {
-    return await send("POST", url, request, LONG_TIMEOUT);
+    // The change must not begin after the user has closed the page.
+    return await send("POST", url, request, { ...LONG_TIMEOUT, headers: { "Coracle-Abort-On-Close": "true" } });
   } catch (error) {
     if (hasCode(error, "upgrade-pending")) return null;
     throw error;
