@@ -79,3 +79,32 @@ fn a_value_means_the_same_on_every_path() {
         Err(error) => skip(&format!("pytest: {error}")),
     }
 }
+
+#[test]
+fn a_parameter_changes_between_text_and_bytes_only_without_pending_timers() {
+    let Some(project) = Project::new("uploads", "rust", "counter") else {
+        return;
+    };
+    let source = project.folder().join("src/lib.rs");
+    fs::copy(matrix().join("rust/timer.rs"), source).expect("a copy");
+    succeed(project.coracle(&["build"]));
+    let (cluster, plugin) = (Cluster::start(1), project.component().display().to_string());
+    cluster.coracle_ok(&["fsm", "create", "uploads", &plugin]);
+    cluster.coracle_ok(&["call", "uploads", "add"]);
+    project.edit("src/lib.rs", "= String;", "= Vec<u8>;");
+    succeed(project.coracle(&["build"]));
+
+    for flags in [&["--plan"][..], &[]] {
+        let refused = cluster.coracle(&[&["upgrade", "uploads", &plugin], flags].concat());
+        let said = String::from_utf8([refused.stdout, refused.stderr].concat()).expect("text");
+        assert!(!refused.status.success(), "{said}");
+        assert!(
+            said.contains("`digest` changes between text and bytes"),
+            "{said}"
+        );
+    }
+
+    cluster.coracle_ok(&["call", "uploads", "keep"]);
+    cluster.coracle_ok(&["upgrade", "uploads", &plugin]);
+    cluster.coracle_ok(&["call", "uploads", "add"]);
+}

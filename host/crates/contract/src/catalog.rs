@@ -16,7 +16,8 @@ use serde_json::Value;
 
 pub use self::declaration::{Declaration, IndexDeclaration, TableDeclaration};
 pub use self::outlook::{
-    RollbackOutlook, dropped_table_losses, reset_fields, rollback_outlook, unrecoverable_data,
+    RollbackOutlook, dropped_table_loss, dropped_table_losses, reset_fields, rollback_outlook,
+    unrecoverable_data,
 };
 pub use self::plan::{Incompatible, Job, Plan};
 use crate::rows::{MAX_TABLES, Range, Row, Rows, StoreError};

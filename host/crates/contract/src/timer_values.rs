@@ -8,6 +8,7 @@ mod arguments;
 mod scalars;
 #[cfg(test)]
 mod tests;
+mod text_and_bytes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
@@ -17,6 +18,7 @@ use bytes::Bytes;
 
 use self::arguments::Arguments;
 use self::scalars::Format;
+pub use self::text_and_bytes::retyped_parameters;
 use crate::{MachineSpec, Method, MethodKind, Primitive, Schema, Type, answered_link, method_of};
 
 /// The first version of the contract under which a host honours [`Schema::timers_by_value`].

@@ -41,8 +41,13 @@ pub fn dropped_table_losses(old: &Catalog, new: &Catalog) -> Vec<String> {
     old.entries
         .keys()
         .filter(|table| !new.entries.contains_key(*table))
-        .map(|table| format!("the rows of the dropped table `{table}` are not restored"))
+        .map(|table| dropped_table_loss(table))
         .collect()
+}
+
+/// Describes the loss of one dropped table.
+pub fn dropped_table_loss(table: &str) -> String {
+    format!("the rows of the dropped table `{table}` are not restored")
 }
 
 /// Lists the old plugin's data that a code rollback would not bring back: the dropped tables that have `stored` rows,

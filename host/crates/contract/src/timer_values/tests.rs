@@ -162,3 +162,40 @@ fn a_plugin_needs_the_contract_only_if_it_asks() {
     schema.methods[0].kind = MethodKind::Command;
     assert!(!is_needed(&schema));
 }
+
+#[test]
+fn a_parameter_that_changes_between_text_and_bytes_is_named() {
+    let retyped = |shapes: [&Value; 2], timers_by_value| {
+        let [old, new] = shapes.map(|shape| {
+            let notes = json!({"type": "array", "items": {"anyOf": [{"type": "null"}, shape]}});
+            let mut schema = Schema::clone(&schema(&json!({"properties": {"notes": notes}})));
+            schema.timers_by_value = timers_by_value;
+            schema
+        });
+        retyped_parameters(&old, &new).remove("ring")
+    };
+    let (text, bytes) = (json!({"type": "string"}), text_of("base64"));
+    let octets = json!({"type": "array", "format": "octets"});
+    let either = json!({"anyOf": [text, bytes]});
+    for pair in [
+        [&text, &bytes],
+        [&bytes, &text],
+        [&text, &octets],
+        [&either, &text],
+    ] {
+        assert_eq!(
+            retyped(pair, true).as_deref(),
+            Some("a.notes[]"),
+            "{pair:?}"
+        );
+        assert_eq!(retyped(pair, false), None);
+    }
+    for pair in [
+        [&bytes, &octets],
+        [&text, &text_of("uuid")],
+        [&text, &either],
+        [&json!({}), &bytes],
+    ] {
+        assert_eq!(retyped(pair, true), None, "{pair:?}");
+    }
+}

@@ -259,6 +259,10 @@ impl Migrations {
         } else {
             None
         };
+        let _other_pause = self
+            .plans
+            .check_strings(group, intent.plugin, deadline)
+            .await?;
         let contract = self.cluster.directory().contract_or(&current_spec.contract);
         let spec = MachineSpec {
             contract,

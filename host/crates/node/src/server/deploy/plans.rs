@@ -3,6 +3,7 @@
 //! The resulting report is a *plan*. A timer or the answer to a message is *stranded* if the new plugin lacks the
 //! method that should handle it.
 
+mod misread_calls;
 mod outline;
 mod rejected_calls;
 
@@ -15,7 +16,7 @@ use coracle_contract::{Digest, MachineSpec, Schema, migration, takes_answers};
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{
-    RoundTrip, RoundTripError, StateChanges, StateRelay, Unverified, Worker, stranded_answers,
+    RoundTrip, RoundTripError, StateChanges, StateRelay, Unverified, stranded_answers,
     stranded_timers,
 };
 use coracle_driver::task::Step;
@@ -178,7 +179,7 @@ impl Plans {
             contract,
             ..current_spec.clone()
         };
-        if let Some(cause) = self.misread_duration(group, spec, deadline).await? {
+        if let Some(cause) = self.misread_argument(group, spec, deadline).await? {
             plan.refusal.get_or_insert(cause);
         }
         let rejected = self
@@ -372,18 +373,6 @@ impl Plans {
             )?)
         });
         done.await?
-    }
-
-    /// Returns the reason, if a duration in a pending timer or callback would prevent a change to `spec`.
-    pub(super) async fn misread_duration(
-        &self,
-        group: GroupId,
-        spec: MachineSpec,
-        deadline: Instant,
-    ) -> Result<Option<String>, Failure> {
-        let schema = self.schema(spec.plugin).await?;
-        let check = move |worker: &Worker| worker.misread_duration(&spec, schema.as_deref());
-        self.fsms.visit(group, false, check, deadline).await
     }
 
     fn timers(&self, group: GroupId) -> u64 {

@@ -10,7 +10,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use coracle_client::{Code, PluginChange, Rollback as Order, RollbackPlan, RolledBack, Way};
-use coracle_contract::catalog::{dropped_table_losses, reset_fields, unrecoverable_data};
+use coracle_contract::catalog::{
+    dropped_table_loss, dropped_table_losses, reset_fields, unrecoverable_data,
+};
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, MachineSpec, migration};
 use coracle_driver::SnapshotStore as _;
@@ -325,7 +327,7 @@ impl Rollbacks {
         } else {
             if let Some(why) = self
                 .plans
-                .misread_duration(
+                .misread_argument(
                     group,
                     MachineSpec {
                         plugin,
@@ -410,12 +412,7 @@ impl Rollbacks {
                 let lost = unrecoverable_data(&old, &new, &rows);
                 rows.visible()
                     .filter(|table| lost.contains(&format!("{}[*]", table.name)))
-                    .map(|table| {
-                        format!(
-                            "the rows of the dropped table `{}` are not restored",
-                            table.name
-                        )
-                    })
+                    .map(|table| dropped_table_loss(&table.name))
                     .collect()
             }
             None => dropped_table_losses(&old, &new),

@@ -1,4 +1,4 @@
-//! Keeps the writes of an fsm paused at its leader while a rollback by replay finishes.
+//! Keeps the writes of an fsm paused at its leader while a change of plugin finishes, such as a rollback by replay.
 //!
 //! A rollback *by replay* starts from the state before the upgrade, and reapplies the later commands with the old
 //! plugin.

@@ -36,14 +36,28 @@ impl Plans {
         if changed.is_empty() {
             return Ok(Vec::new());
         }
+        // A timer that has already failed loses nothing by a rollback.
+        self.visit_pending_calls(group, !is_rollback, deadline, move |calls| {
+            describe_rejected(&changed, calls, is_rollback)
+        })
+        .await
+    }
+
+    /// Passes the commands of an fsm's timers and expected callbacks to `read`.
+    pub(super) async fn visit_pending_calls<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        includes_dormant: bool,
+        deadline: Instant,
+        read: impl FnOnce(&mut dyn Iterator<Item = Vec<u8>>) -> T + Send + 'static,
+    ) -> Result<T, Failure> {
         // An answer turns a callback into a timer, so reading the callbacks first misses neither.
         let links = self.fsms.links(group);
-        let describe = move |worker: &Worker| {
+        let visit = move |worker: &Worker| {
             let timers = worker.timers(None, usize::MAX).unwrap_or_default();
-            // A timer that has already failed loses nothing by a rollback.
             let timers = timers
                 .iter()
-                .filter(|timer| !(is_rollback && timer.is_broken))
+                .filter(|timer| includes_dormant || !timer.is_broken)
                 .map(|timer| timer.command.to_vec());
             let callbacks = links
                 .iter()
@@ -51,9 +65,9 @@ impl Plans {
                 .flat_map(|(_, queue)| queue.messages(0))
                 .filter_map(|(_, message)| message.callback.as_ref())
                 .map(|callback| callback.timer("link", "id", &MessageAnswer::default()));
-            describe_rejected(&changed, timers.chain(callbacks), is_rollback)
+            read(&mut timers.chain(callbacks))
         };
-        self.fsms.visit(group, false, describe, deadline).await
+        self.fsms.visit(group, false, visit, deadline).await
     }
 
     /// Refuses an automatic rollback that would drop timers, or after which pending calls would fail.

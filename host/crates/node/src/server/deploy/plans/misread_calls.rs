@@ -1,0 +1,89 @@
+//! Finds the pending timers and callbacks whose arguments another plugin would accept with a different meaning.
+
+use std::collections::BTreeMap;
+
+use coracle_client::Code;
+use coracle_contract::timer_values::retyped_parameters;
+use coracle_contract::{Digest, MachineSpec, method_of};
+use coracle_driver::fsm::Worker;
+use coracle_proto::GroupId;
+use tokio::time::Instant;
+
+use super::Plans;
+use crate::server::deploy::write_pauses::WritePause;
+use crate::server::rpc::Failure;
+
+/// The path of a parameter that changes between text and bytes, by the name of its method.
+type Retyped = BTreeMap<String, String>;
+
+impl Plans {
+    /// Returns the reason, if an argument of a pending timer or callback would prevent a change to `spec`.
+    pub(in crate::server::deploy) async fn misread_argument(
+        &self,
+        group: GroupId,
+        spec: MachineSpec,
+        deadline: Instant,
+    ) -> Result<Option<String>, Failure> {
+        let retyped = self.retyped(group, spec.plugin).await?;
+        if let Some(reason) = self.misread_string(group, retyped, deadline).await? {
+            return Ok(Some(reason));
+        }
+        let schema = self.schema(spec.plugin).await?;
+        let check = move |worker: &Worker| worker.misread_duration(&spec, schema.as_deref());
+        self.fsms.visit(group, false, check, deadline).await
+    }
+
+    /// Refuses a plugin that would confuse text and bytes in a pending call. If writes could schedule such a call,
+    /// returns a pause that the caller must hold until the plugin is active.
+    ///
+    /// Replicas check durations when they apply the change. The leader checks strings instead, because replicas of
+    /// different releases must agree on the outcome of an entry.
+    pub(in crate::server::deploy) async fn check_strings(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<Option<WritePause>, Failure> {
+        let retyped = self.retyped(group, plugin).await?;
+        if retyped.is_empty() {
+            return Ok(None);
+        }
+        let pause = self.write_pauses.begin(group, deadline).await?;
+        match self.misread_string(group, retyped, deadline).await? {
+            Some(reason) => Err(Failure::not_applied(
+                Code::Conflict,
+                format!("the plugin is refused, because {reason}"),
+            )),
+            None => Ok(Some(pause)),
+        }
+    }
+
+    async fn retyped(&self, group: GroupId, plugin: Digest) -> Result<Retyped, Failure> {
+        let status = self.cluster.workers.get(group);
+        let Some(running) = status.and_then(|status| status.schema.clone()) else {
+            return Ok(Retyped::new());
+        };
+        let next = self.schema(plugin).await?;
+        Ok(next.map_or_else(Retyped::new, |next| retyped_parameters(&running, &next)))
+    }
+
+    async fn misread_string(
+        &self,
+        group: GroupId,
+        retyped: Retyped,
+        deadline: Instant,
+    ) -> Result<Option<String>, Failure> {
+        if retyped.is_empty() {
+            return Ok(None);
+        }
+        self.visit_pending_calls(group, true, deadline, move |calls| {
+            let mut found = calls.filter_map(|call| retyped.get_key_value(str::from_utf8(method_of(&call)).ok()?));
+            let (method, path) = found.next()?;
+            Some(format!(
+                "`{path:.80}` changes between text and bytes, so a pending call to `{method}` would be misread: add \
+                 another method instead, or upgrade after such timers and callbacks have run"
+            ))
+        })
+        .await
+    }
+}
