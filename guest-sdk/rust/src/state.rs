@@ -69,6 +69,7 @@ pub(crate) fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<boo
 }
 
 /// Returns a snapshot as a unit test expects it, without the whitespace that only an upgrade needs.
+#[cfg(not(target_family = "wasm"))]
 pub(crate) fn without_string_kinds(snapshot: Vec<u8>) -> Vec<u8> {
     mark::strip_all_text(&snapshot)
         .map(Vec::from)
