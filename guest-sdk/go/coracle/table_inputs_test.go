@@ -92,7 +92,7 @@ func TestAMachineThatAnObjectRefersToIsAnInputOfRowMigrations(t *testing.T) {
 }
 
 func TestTheMarkIsThatOfThePythonSDK(t *testing.T) {
-	mark := string(stringPlace{".value", true}.appendMark(nil))
+	mark := string(stringPlace{path: ".value", isBytes: true}.appendMark(nil))
 	if bits := strings.NewReplacer(" ", "0", "\t", "1").Replace(mark); bits != "11011000000101001101110100000111\r" {
 		t.Errorf("%q", bits)
 	}
