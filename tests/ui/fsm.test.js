@@ -110,6 +110,16 @@ test("a proxy's mocked page with status 200 is not shown as the reply to a comma
   }
 });
 
+test("a proxy's mocked JSON with status 200 is not taken for a removal", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  await ui.page.route("**/v1/fsms/absent", (route) => route.fulfill({ json: { name: "Maintenance" } }));
+  const outcome = await ui.page.evaluate(async () => {
+    const { send } = await import(new URL("core/api.js", location.href).href);
+    return send("DELETE", "/v1/fsms/absent").catch((error) => error.problem.outcome);
+  });
+  assert.equal(outcome, "unknown");
+});
+
 test("the line for curl does in a shell what the form would, and holds no secret", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   const { secret } = JSON.parse(await ui.page.evaluate(() => sessionStorage["coracle.session"]));

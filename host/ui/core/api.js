@@ -101,6 +101,11 @@ export async function connect(url, init) {
   const response = await fetch(ROOT + url, { ...init, cache: "no-store", headers }).catch(() => {
     throw new ApiError(unreachable("The node does not respond."));
   });
+  // A proxy may send its own page with status 200, which must not count as a completed change.
+  const isChange = init.method !== "GET" && "Coracle-Console" in headers;
+  if (response.ok && isChange && !response.headers.has("Coracle-Console")) {
+    throw new ApiError(unreachable("The response is not from a Coracle node."));
+  }
   if (response.ok) return response;
   if (response.status === 401) onEnded();
   const problem = await response.json().catch(() => null);

@@ -70,11 +70,8 @@ export function callForm(method, { url, json, fields, body }) {
 }
 
 /** @param {string} url @param {string} body @param {Record<string, string>} headers */
-async function post(url, body, headers) {
-  const response = await request("POST", url, body, { headers });
-  // A proxy may send its own page with status 200. A node's reply to a call always has a log index.
-  if (!response.headers.has("Coracle-Index")) throwUnknown("The response is not from a Coracle node.");
-  return response;
+function post(url, body, headers) {
+  return request("POST", url, body, { headers });
 }
 
 /**

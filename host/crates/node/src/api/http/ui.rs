@@ -144,9 +144,10 @@ pub(super) async fn recognize(
     }
     request.extensions_mut().insert(session.clone());
     let mut response = next.run(request).await;
-    response
-        .headers_mut()
-        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // The console tells a node's response from a proxy's page by this header.
+    headers.insert(SECRET, HeaderValue::from_static("accepted"));
     Ok(response.map(|body| match body.size_hint().exact() {
         Some(_) => body,
         // End the stream with the session, or it would last as long as the token.
