@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use coracle_it::{Cluster, binary, skip};
+use coracle_it::{Cluster, binary, eventually, skip};
 use coracle_languages::{Project, shared_target, succeed};
 
 /// For each language: the machine and the driver of its test kit, each with its place in a project.
@@ -105,6 +105,14 @@ fn a_parameter_changes_between_text_and_bytes_only_without_pending_timers() {
     }
 
     cluster.coracle_ok(&["call", "uploads", "keep"]);
-    cluster.coracle_ok(&["upgrade", "uploads", &plugin]);
-    cluster.coracle_ok(&["call", "uploads", "add"]);
+    let probation = ["--probation", "10", "--probation-calls", "1"];
+    cluster.coracle_ok(&[&["upgrade", "uploads", &plugin][..], &probation].concat());
+    eventually("the probation to roll back", || {
+        cluster.coracle(&["call", "uploads", "fail"]);
+        let history = cluster.coracle_ok(&["fsm", "history", "uploads", "--json"]);
+        history
+            .contains("rollback_code")
+            .then_some(())
+            .ok_or(history)
+    });
 }

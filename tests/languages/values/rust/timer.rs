@@ -22,6 +22,11 @@ methods! {
             context.cancel("expire", ["deadbeef"]);
         }
 
+        #[command]
+        fn fail(&mut self) {
+            panic!("a bug that fails the probation");
+        }
+
         #[timer]
         fn expire(&mut self, digest: Digest) {
             self.expired.push(digest.len());

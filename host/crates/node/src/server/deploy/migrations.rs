@@ -249,19 +249,16 @@ impl Migrations {
     ) -> Result<AppliedEntry, Failure> {
         let is_rollback = intent.is_rollback();
         // Clients kept writing while the rollback was prepared and its tables were converted.
-        let _pause = if intent.by == Author::Probation {
+        let mut pause = None;
+        if intent.by == Author::Probation {
             let plugins = [current_spec.plugin, intent.plugin];
-            let pause = self.plans.pause_new_calls(group, plugins, deadline).await?;
+            pause = self.plans.pause_new_calls(group, plugins, deadline).await?;
             self.plans
                 .check_pending_calls(group, plugins, deadline)
                 .await?;
-            pause
-        } else {
-            None
-        };
-        let _other_pause = self
-            .plans
-            .check_strings(group, intent.plugin, deadline)
+        }
+        self.plans
+            .check_strings(group, intent.plugin, &mut pause, deadline)
             .await?;
         let contract = self.cluster.directory().contract_or(&current_spec.contract);
         let spec = MachineSpec {

@@ -34,7 +34,7 @@ impl Plans {
     }
 
     /// Refuses a plugin that would confuse text and bytes in a pending call. If writes could schedule such a call,
-    /// returns a pause that the caller must hold until the plugin is active.
+    /// pauses them unless `pause` already does. The caller must hold the pause until the plugin is active.
     ///
     /// Replicas check durations when they apply the change. The leader checks strings instead, because replicas of
     /// different releases must agree on the outcome of an entry.
@@ -42,19 +42,22 @@ impl Plans {
         &self,
         group: GroupId,
         plugin: Digest,
+        pause: &mut Option<WritePause>,
         deadline: Instant,
-    ) -> Result<Option<WritePause>, Failure> {
+    ) -> Result<(), Failure> {
         let retyped = self.retyped(group, plugin).await?;
         if retyped.is_empty() {
-            return Ok(None);
+            return Ok(());
         }
-        let pause = self.write_pauses.begin(group, deadline).await?;
+        if pause.is_none() {
+            *pause = Some(self.write_pauses.begin(group, deadline).await?);
+        }
         match self.misread_string(group, retyped, deadline).await? {
             Some(reason) => Err(Failure::not_applied(
                 Code::Conflict,
                 format!("the plugin is refused, because {reason}"),
             )),
-            None => Ok(Some(pause)),
+            None => Ok(()),
         }
     }
 
