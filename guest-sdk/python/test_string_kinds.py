@@ -73,6 +73,13 @@ class StringKinds(unittest.TestCase):
         self.assertRaises(Refused, upgrade, lambda saved: ["abc", saved[1]])
         self.assertRaises(Refused, upgrade, lambda saved: [each.encode().decode() for each in saved])
 
+    def test_a_migration_that_adds_a_key_must_still_convert_the_others(self) -> None:
+        def add(state: Any) -> Any:
+            return {"value": {**state["value"], '[2,"YWJj"]': 1}}
+
+        with self.assertRaises(Refused):
+            self.upgrade(dict[tuple[int, str], int], {(1, "paid"): 1}, dict[tuple[int, bytes], int], migrate=add)
+
     def test_a_change_that_keeps_the_value_is_accepted(self) -> None:
         changes: list[tuple[Any, Any, Any]] = [
             (bytes, b"abc", bytearray),

@@ -83,8 +83,11 @@ def former_paths(path: Path) -> Iterator[Path]:
             yield (*path[:at], former, *path[at + 1 :])
 
 
-def is_unconverted(before: list[str], after: list[str]) -> bool:
+def is_unconverted(before: list[str], after: list[str], is_key: bool) -> bool:
     """One equal string proves nothing, because a converted value may equal the saved form of another value."""
+    if is_key:
+        # The parts of a compound key are parsed anew, so their identity cannot show that they were left alone.
+        return not {*before}.isdisjoint(after)
     return bool(after) and ({*after} <= {*before} or not {*map(id, before)}.isdisjoint(map(id, after)))
 
 
@@ -117,7 +120,7 @@ class Check:
             saved = [[*strings_at(state, former)] for former, _, _ in changed]
             answer = migrate(state) if migrate else None
             for (_, path, kind), before in zip(changed, saved):
-                if is_unconverted(before, [*strings_at(state if answer is None else answer, path)]):
+                if is_unconverted(before, [*strings_at(state if answer is None else answer, path)], KEY in path):
                     reason = (
                         f"{''.join(path)[1:]} was saved as {OPPOSITE[kind]}, but would now be read as {kind}: restore "
                         "its type, or convert it in `@machine(migrate=...)`, which sees bytes as base64"
