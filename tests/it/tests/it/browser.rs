@@ -57,19 +57,21 @@ fn site(listener: TcpListener, page: &str) -> mpsc::Receiver<String> {
     let page = page.to_owned();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let request = answer(stream, &page).unwrap_or_default();
-            if let Some((_, read)) = request.split_once("read: ")
-                && tell.send(read.to_owned()).is_err()
-            {
-                return;
-            }
+            // The browser opens spare connections, and may send its report on any of them much later.
+            let (page, tell) = (page.clone(), tell.clone());
+            std::thread::spawn(move || {
+                let request = answer(stream, &page).unwrap_or_default();
+                if let Some((_, read)) = request.split_once("read: ") {
+                    let _test_has_ended = tell.send(read.to_owned());
+                }
+            });
         }
     });
     told
 }
 
 fn answer(mut stream: TcpStream, page: &str) -> std::io::Result<String> {
-    stream.set_read_timeout(Some(Duration::from_secs(1)))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
     let (mut request, mut piece) = (Vec::new(), [0; 4096]);
     while let Ok(count @ 1..) = stream.read(&mut piece) {
         request.extend_from_slice(&piece[..count]);
