@@ -115,7 +115,7 @@ test("a proxy's mocked JSON with status 200 is not taken for a removal", async (
   await ui.page.route("**/v1/fsms/absent", (route) => route.fulfill({ json: { name: "Maintenance" } }));
   const outcome = await ui.page.evaluate(async () => {
     const { send } = await import(new URL("core/api.js", location.href).href);
-    return send("DELETE", "/v1/fsms/absent").catch((error) => error.problem.outcome);
+    return send("DELETE", "/v1/fsms/absent").catch((/** @type {any} */ error) => error.problem.outcome);
   });
   assert.equal(outcome, "unknown");
 });
