@@ -109,7 +109,7 @@ fn a_parameter_changes_between_text_and_bytes_only_without_pending_timers() {
     cluster.coracle_ok(&[&["upgrade", "uploads", &plugin][..], &probation].concat());
     eventually("the probation to roll back", || {
         cluster.coracle(&["call", "uploads", "fail"]);
-        let history = cluster.coracle_ok(&["fsm", "history", "uploads", "--json"]);
+        let history = cluster.coracle_ok(&["fsm", "history", "uploads", "-o", "json"]);
         history
             .contains("rollback_code")
             .then_some(())
