@@ -287,7 +287,8 @@ test("a link that does not move shows why as text, and can be retried or given u
   await ui.page.route(/v1\/fsms\/probe\/links/, (route, request) => {
     const words = [request.method(), request.url().split("/links/")[1], request.postData()];
     if (request.method() !== "GET") changes.push(words.join(" ").trim());
-    return route.fulfill({ json: { fsm: "probe", outgoing, incoming: [] } });
+    const headers = { "Coracle-Console": "accepted" };
+    return route.fulfill({ headers, json: { fsm: "probe", outgoing, incoming: [] } });
   });
   await ui.go("fsms/probe/links");
   await ui.sees(`failing full 3 900 B of 1 KiB 10 min 2 1 dormant the server has answered 503 Last reason: ${MARKUP}`);
