@@ -115,6 +115,14 @@ test("a table counts as reading itself if the restore has copied the state to a 
   }
 });
 
+test("a property of the global object counts as a variable", (context) => {
+  context.after(() => delete globalThis.copied);
+  assert.deepEqual(restoredWith("globalThis.copied = machine", 3).inputs, [".copies"]);
+  for (const statement of ["globalThis.copied = { value }", "globalThis.copied.value = value + 1"]) {
+    assert.deepEqual(restoredWith(statement, 3).inputs, ["t"], statement);
+  }
+});
+
 test("an input changes once a copy differs from the initial value of its variable", () => {
   const [equal, different] = [0, 3].map((fee) => restoredWith("zero = value", fee));
   assert.deepEqual([equal.inputs.map(equal.count), equal.inputs.map(different.count)], [[0n], [1n]]);

@@ -12,7 +12,7 @@ from plugins import build
 # For each language, the inputs and the schema that reads them.
 INTERPRETED = dict.fromkeys(["constant", "table", "state", "copy", "timestamp", "random", "rare"], 2)
 INPUTS = {
-    "javascript": INTERPRETED | {"private": 2, "default": 2},
+    "javascript": INTERPRETED | {"private": 2, "default": 2, "global": 2},
     "python": INTERPRETED,
     "go": {"constant": 2, "map": 2, "state": 3, "copy": 3},
 }

@@ -13,6 +13,9 @@ export const hasRestoreCode = ({ machine, classes }) =>
   Boolean(machine.restore) ||
   [...classes.layouts.values()].some(({ former }) => [...former.values()].some((to) => typeof to === "function"));
 
+/** @type {(object: object, key: string) => unknown} Runs no getter, which could have side effects. */
+const storedValue = (object, key) => Object.getOwnPropertyDescriptor(object, key)?.value;
+
 /** @type {(value: any, root: Root) => unknown[]} */
 function partsOf(value, { classes }) {
   if (value instanceof Map) return [...value.keys(), ...value.values()];
@@ -21,7 +24,7 @@ function partsOf(value, { classes }) {
   const prototype = Object.getPrototypeOf(value);
   const layout = classes.layouts.get(prototype);
   if (!layout && prototype !== null && !isPlain(value) && !classes.names.has(value)) return [];
-  const fields = Object.keys(value).flatMap((key) => [key, Object.getOwnPropertyDescriptor(value, key)?.value]);
+  const fields = Object.keys(value).flatMap((key) => [key, storedValue(value, key)]);
   return [...fields, ...Array.from(layout?.privates.values() ?? [], ({ get }) => get(value))];
 }
 
@@ -29,7 +32,8 @@ function partsOf(value, { classes }) {
 export function variablesOf(root) {
   /** @type {(value: unknown) => boolean} */
   const matters = (value) => value !== undefined && value !== null && value !== root.machine;
-  const values = authorsVariables.flatMap((read) => read()).filter(matters);
+  const globals = Object.keys(globalThis).map((key) => storedValue(globalThis, key));
+  const values = [...authorsVariables.flatMap((read) => read()), ...globals].filter(matters);
   const seen = new Set();
   for (let at = 0; at < values.length && values.length <= MAX_VALUES; at++) {
     const value = values[at];

@@ -11,6 +11,7 @@ export default class Shop {
   static formerFields = {
     fee(fee) {
       if (config("input") === "copy") copiedFee = fee;
+      if (config("input") === "global") globalThis.globalFee = fee;
       return { fee };
     },
   };
@@ -53,6 +54,7 @@ export default class Shop {
       table: () => this.rates.get(0) ?? 0,
       state: () => this.fee,
       copy: () => copiedFee,
+      global: () => globalThis.globalFee,
       // The check for copied random values cannot see a copy that is made only once.
       rare: () => (copiedValue ??= this.users.get(0).value),
       private: () => this.#discount,
