@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coracle_contract::{
-    Effect, Environment, FILL_INDEXES, LINK_TOPIC_PREFIX, Limits, MachineSpec, MethodKind,
-    ON_MEMBERS, ON_START, Schema, answered_link, method_of, takes_answers, timer_values,
+    Callback, Effect, Environment, FILL_INDEXES, LINK_TOPIC_PREFIX, Limits, MachineSpec,
+    MethodKind, ON_MEMBERS, ON_START, Schema, answered_link, method_of, takes_answers,
+    timer_values,
 };
 use coracle_proto::{Configuration, Index, LogId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -178,10 +179,10 @@ impl HostState {
     }
 
     /// The callbacks of the messages that have no answer yet.
-    fn callbacks(&self) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn callbacks(&self) -> impl Iterator<Item = &Callback> {
         let queues = self.links.iter().flat_map(Links::all_outgoing);
         let queued = queues.flat_map(|(_, queue)| queue.messages(0));
-        queued.filter_map(|(_, message)| Some(&message.callback.as_ref()?.command[..]))
+        queued.filter_map(|(_, message)| message.callback.as_ref())
     }
 
     /// The reason to refuse an upgrade to `spec`, if its plugin would read a pending duration in another unit.
@@ -195,7 +196,7 @@ impl HostState {
         let commands = self
             .own_timers()
             .map(|command| &command[..])
-            .chain(self.callbacks());
+            .chain(self.callbacks().map(|callback| &callback.command[..]));
         let (method, path) = timer_values::misread_duration(old, new, commands)?;
         Some(format!(
             "it would read the duration `{path:.80}` of a pending call to `{method}` in another unit: \
@@ -209,7 +210,7 @@ impl HostState {
         if self.links.is_none() {
             return counts;
         }
-        let awaited = self.callbacks();
+        let awaited = self.callbacks().map(|callback| &callback.command[..]);
         let timers = self.own_timers().map(|command| &command[..]);
         let calls = awaited.chain(timers.filter(|command| answered_link(command).is_some()));
         for call in calls.filter(|call| !takes_answers(schema, call)) {

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use coracle_contract::rows::Rows;
-use coracle_contract::{Digest, MachineSpec, Schema};
+use coracle_contract::{Callback, Digest, MachineSpec, Schema};
 use coracle_proto::{GroupId, Index};
 
 use super::applier::Applier;
+use super::host_state::HostState;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::{Outbox, halted_message};
 use super::quarantine::{self, Change};
@@ -243,6 +244,21 @@ impl Worker {
         let host_state = self.applier.replicated().host_state();
         let listed = host_state.map(|state| timer_list::list(state.timers(), after, limit));
         (self.state() == WorkerState::Running).then(|| listed.unwrap_or_default())
+    }
+
+    /// Returns all timers as of the applied index. Unlike [`timers`](Self::timers), this does not depend on the
+    /// worker's state, because a worker that is waiting or rebuilding its instance still applies later entries.
+    pub fn all_timers(&self) -> Vec<ListedTimer> {
+        let host_state = self.applier.replicated().host_state();
+        host_state.map_or_else(Vec::new, |state| {
+            timer_list::list(state.timers(), None, usize::MAX)
+        })
+    }
+
+    /// Returns the callbacks of the messages that have no answer as of the applied index, in any state of the worker.
+    pub fn callbacks(&self) -> impl Iterator<Item = &Callback> {
+        let host_state = self.applier.replicated().host_state();
+        host_state.into_iter().flat_map(HostState::callbacks)
     }
 
     /// Returns the reason to refuse an upgrade to `spec`, if the new plugin would read a duration in a pending timer or

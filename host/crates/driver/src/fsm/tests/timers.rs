@@ -99,6 +99,25 @@ fn a_timer_that_refuses_is_undone_and_used_up_and_shows() {
 }
 
 #[test]
+fn a_worker_that_waits_for_disk_space_still_lists_its_timers_for_an_upgrade() {
+    in_each_mode(&with_methods(&[]), |rig| {
+        set(rig, 1, "emit t pending");
+        rig.snapshots.set_full(true);
+        let position = rig.append_host(&Body::Checkpoint);
+        rig.apply(position, 1);
+
+        assert_eq!(rig.worker.timers(None, 1), None);
+        let commands = Vec::from_iter(
+            rig.worker
+                .all_timers()
+                .into_iter()
+                .map(|timer| timer.command),
+        );
+        assert_eq!(commands, ["emit t pending"]);
+    });
+}
+
+#[test]
 fn a_timer_that_traps_or_is_gone_lies_dormant_until_an_upgrade() {
     for how in ["trap", "gone"] {
         in_each_mode(&with_methods(&[("frail", how)]), |rig| {

@@ -250,15 +250,15 @@ impl Migrations {
         let is_rollback = intent.is_rollback();
         // Clients kept writing while the rollback was prepared and its tables were converted.
         let mut pause = None;
+        let plugins = [current_spec.plugin, intent.plugin];
         if intent.by == Author::Probation {
-            let plugins = [current_spec.plugin, intent.plugin];
             pause = self.plans.pause_new_calls(group, plugins, deadline).await?;
             self.plans
                 .check_pending_calls(group, plugins, deadline)
                 .await?;
         }
         self.plans
-            .check_strings(group, intent.plugin, &mut pause, deadline)
+            .check_strings(group, plugins, &mut pause, deadline)
             .await?;
         let contract = self.cluster.directory().contract_or(&current_spec.contract);
         let spec = MachineSpec {

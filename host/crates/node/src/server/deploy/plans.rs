@@ -179,7 +179,10 @@ impl Plans {
             contract,
             ..current_spec.clone()
         };
-        if let Some(cause) = self.misread_argument(group, spec, deadline).await? {
+        if let Some(cause) = self
+            .misread_argument(group, current_spec.plugin, spec, deadline)
+            .await?
+        {
             plan.refusal.get_or_insert(cause);
         }
         let rejected = self

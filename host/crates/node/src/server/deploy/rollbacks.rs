@@ -329,6 +329,7 @@ impl Rollbacks {
                 .plans
                 .misread_argument(
                     group,
+                    plugins[0],
                     MachineSpec {
                         plugin,
                         ..current_spec

@@ -21,10 +21,11 @@ impl Plans {
     pub(in crate::server::deploy) async fn misread_argument(
         &self,
         group: GroupId,
+        running: Digest,
         spec: MachineSpec,
         deadline: Instant,
     ) -> Result<Option<String>, Failure> {
-        let retyped = self.retyped(group, spec.plugin).await?;
+        let retyped = self.retyped([running, spec.plugin]).await?;
         if let Some(reason) = self.misread_string(group, retyped, deadline).await? {
             return Ok(Some(reason));
         }
@@ -33,7 +34,7 @@ impl Plans {
         self.fsms.visit(group, false, check, deadline).await
     }
 
-    /// Refuses a plugin that would confuse text and bytes in a pending call. If writes could schedule such a call,
+    /// Refuses the second plugin if it would confuse text and bytes in a pending call. If writes could schedule such a call,
     /// pauses them unless `pause` already does. The caller must hold the pause until the plugin is active.
     ///
     /// Replicas check durations when they apply the change. The leader checks strings instead, because replicas of
@@ -41,11 +42,11 @@ impl Plans {
     pub(in crate::server::deploy) async fn check_strings(
         &self,
         group: GroupId,
-        plugin: Digest,
+        plugins: [Digest; 2],
         pause: &mut Option<WritePause>,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let retyped = self.retyped(group, plugin).await?;
+        let retyped = self.retyped(plugins).await?;
         if retyped.is_empty() {
             return Ok(());
         }
@@ -61,13 +62,11 @@ impl Plans {
         }
     }
 
-    async fn retyped(&self, group: GroupId, plugin: Digest) -> Result<Retyped, Failure> {
-        let status = self.cluster.workers.get(group);
-        let Some(running) = status.and_then(|status| status.schema.clone()) else {
-            return Ok(Retyped::new());
-        };
-        let next = self.schema(plugin).await?;
-        Ok(next.map_or_else(Retyped::new, |next| retyped_parameters(&running, &next)))
+    async fn retyped(&self, [running, next]: [Digest; 2]) -> Result<Retyped, Failure> {
+        let schemas = self.schema(running).await?.zip(self.schema(next).await?);
+        Ok(schemas
+            .map(|(running, next)| retyped_parameters(&running, &next))
+            .unwrap_or_default())
     }
 
     async fn misread_string(

@@ -51,19 +51,14 @@ impl Plans {
         deadline: Instant,
         read: impl FnOnce(&mut dyn Iterator<Item = Vec<u8>>) -> T + Send + 'static,
     ) -> Result<T, Failure> {
-        // An answer turns a callback into a timer, so reading the callbacks first misses neither.
-        let links = self.fsms.links(group);
         let visit = move |worker: &Worker| {
-            let timers = worker.timers(None, usize::MAX).unwrap_or_default();
+            let timers = worker.all_timers();
             let timers = timers
                 .iter()
                 .filter(|timer| includes_dormant || !timer.is_broken)
                 .map(|timer| timer.command.to_vec());
-            let callbacks = links
-                .iter()
-                .flat_map(|view| view.links.all_outgoing())
-                .flat_map(|(_, queue)| queue.messages(0))
-                .filter_map(|(_, message)| message.callback.as_ref())
+            let callbacks = worker
+                .callbacks()
                 .map(|callback| callback.timer("link", "id", &MessageAnswer::default()));
             read(&mut timers.chain(callbacks))
         };
@@ -79,7 +74,7 @@ impl Plans {
     ) -> Result<(), Failure> {
         let old = self.schema(plugins[1]).await?;
         let find_dropped = move |worker: &Worker| {
-            let timers = worker.timers(None, usize::MAX).unwrap_or_default();
+            let timers = worker.all_timers();
             let mut methods = timers.iter().map(|timer| method_of(&timer.command));
             let method = methods.find(|method| drops_timers(old.as_deref(), method))?;
             Some(format!(
