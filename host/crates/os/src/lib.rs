@@ -19,8 +19,8 @@ mod system;
 
 pub use system::{
     IS_LINUX, MAX_OPEN_FILES, Tracker, become_expendable, confine, detach, discard,
-    give_large_pieces_back, is_in_private_tmp, limit_unsent, memory_file, memory_limit,
-    own_program, page_faults, pagemap, punch_hole, schedule, top_of_stack, trim, usage,
+    give_large_pieces_back, is_ephemeral, limit_unsent, memory_file, memory_limit, own_program,
+    page_faults, pagemap, punch_hole, schedule, top_of_stack, trim, usage,
 };
 
 /// The resource usage of this process. Values that the system does not report are zero.

@@ -114,6 +114,6 @@ pub fn give_large_pieces_back() {}
 pub fn trim() {}
 
 /// Returns false, because only Linux gives services private temporary directories.
-pub fn is_in_private_tmp(_: &Path) -> bool {
+pub fn is_ephemeral(_: &Path) -> bool {
     false
 }

@@ -17,7 +17,7 @@ use rustix::process::{Signal, getpid, getpriority_process, set_parent_process_de
 
 pub use allocator::{give_large_pieces_back, trim};
 pub use cgroup::memory_limit;
-pub use mounts::is_in_private_tmp;
+pub use mounts::is_ephemeral;
 pub use pages::{detach, discard, memory_file, page_faults, pagemap, punch_hole, top_of_stack};
 pub use seccomp::confine;
 pub use tracker::Tracker;

@@ -20,7 +20,7 @@ const CONTAINER_MARKERS: [&str; 3] = [
 
 /// Returns whether `path` is in shared memory, or in a temporary directory that is deleted with this service. The path
 /// need not exist.
-pub fn is_in_private_tmp(path: &Path) -> bool {
+pub fn is_ephemeral(path: &Path) -> bool {
     let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
     let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
     // A container's tmpfs is deleted when the container stops.

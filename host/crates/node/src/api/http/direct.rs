@@ -29,7 +29,7 @@ impl Route {
         // The router's layers handle allowed origins and the console's sessions.
         let mut headers = request.headers().keys();
         if request.method() != Method::POST
-            || headers.any(|name| name == ORIGIN || name == ui::SECRET)
+            || headers.any(|name| name == ORIGIN || name == ui::SESSION_HEADER)
         {
             return None;
         }
@@ -91,7 +91,7 @@ mod tests {
             Some(Route::Apply { fsm: "kv".into() })
         );
         assert_eq!(route(Request::get(path)), None);
-        for header in [ORIGIN, ui::SECRET] {
+        for header in [ORIGIN, ui::SESSION_HEADER] {
             assert_eq!(route(Request::post(path).header(header, "x")), None);
         }
         for rest in [

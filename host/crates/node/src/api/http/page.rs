@@ -168,7 +168,7 @@ fn is_unknown_page_behind_proxy(request: &Request) -> bool {
 /// Whether the request depends on a console link or session, which is validated later.
 fn is_console_request(request: &Request) -> bool {
     let signs_in = request.method() == Method::POST && request.uri().path() == ui::SESSION;
-    signs_in || request.headers().contains_key(ui::SECRET)
+    signs_in || request.headers().contains_key(ui::SESSION_HEADER)
 }
 
 fn has_token(request: &Request) -> bool {

@@ -34,8 +34,8 @@ use crate::access;
 use crate::api::admission::{ConnectionInfo, ConnectionSecurity};
 use crate::api::{ApiError, Caller};
 
-/// The header with the secret of a session.
-pub(super) const SECRET: HeaderName = HeaderName::from_static("coracle-console");
+/// In a request, this header has the secret of a session. In a response, it shows that a node accepted the secret.
+pub(super) const SESSION_HEADER: HeaderName = HeaderName::from_static("coracle-console");
 
 /// The header in which the console repeats its origin, see [`page`](super::page).
 pub(super) const OWN_ORIGIN: &str = "coracle-origin";
@@ -129,14 +129,14 @@ pub(super) async fn recognize(
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    if !request.headers().contains_key(SECRET) {
+    if !request.headers().contains_key(SESSION_HEADER) {
         return Ok(next.run(request).await);
     }
     let session = match session_of(&sessions, &request) {
         Ok(session) => session,
         Err(error) => return Err(request::refuse(request, error).await),
     };
-    for name in [SECRET, COOKIE, AUTHORIZATION] {
+    for name in [SESSION_HEADER, COOKIE, AUTHORIZATION] {
         request.headers_mut().remove(name);
     }
     if let Some(conn) = request.extensions_mut().get_mut::<ConnectionInfo>() {
@@ -147,7 +147,7 @@ pub(super) async fn recognize(
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     // The console tells a node's response from a proxy's page by this header.
-    headers.insert(SECRET, HeaderValue::from_static("accepted"));
+    headers.insert(SESSION_HEADER, HeaderValue::from_static("accepted"));
     Ok(response.map(|body| match body.size_hint().exact() {
         Some(_) => body,
         // End the stream with the session, or it would last as long as the token.
@@ -161,7 +161,9 @@ fn session_of(sessions: &Sessions, request: &Request) -> Result<Session, ApiErro
     let cookies = headers.get_all(COOKIE).into_iter();
     let cookies = cookies.flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
     let cookies = cookies.filter_map(|cookie| str::from_utf8(cookie.trim_ascii()).ok());
-    let secret = headers.get(SECRET).and_then(|value| value.to_str().ok());
+    let secret = headers
+        .get(SESSION_HEADER)
+        .and_then(|value| value.to_str().ok());
     let security = request
         .extensions()
         .get::<ConnectionInfo>()

@@ -253,7 +253,7 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
 async fn open(schedule: &directory::BackupSchedule) -> Result<Repository, OpenError> {
     let (location, key) = location_and_key(schedule).await?;
     if let Location::Folder(path) = location.clone()
-        && spawn_blocking(move || coracle_os::is_in_private_tmp(&path)).await?
+        && spawn_blocking(move || coracle_os::is_ephemeral(&path)).await?
     {
         return Err(OpenError::Temporary(location));
     }
