@@ -4,6 +4,7 @@ import json
 import random
 import struct
 import unittest
+from array import array
 from dataclasses import field, make_dataclass
 from enum import Enum
 from functools import cache
@@ -182,8 +183,19 @@ class Conversion(PluginTest):
             (lambda fee: setattr(module, "fee", fee), {b"users"}),
             (lambda fee: module.rates.update(fee=fee), {b"users"}),
             (lambda fee: setattr(module.settings, "fee", fee), {b"users"}),
+            (lambda fee: setattr(module.function, "fee", fee), {b"users"}),
+            (lambda fee: module.function(fee), {b"users"}),
+            (lambda fee: module.method(fee), {b"users"}),
+            (lambda fee: setattr(module.subclass, "fee", fee), {b"users"}),
+            (lambda fee: module.floats.append(fee), {b"users"}),
             (lambda fee: None, {b".copies"}),
         ]:
+
+            def function(fee, fees=[]):  # noqa: B006
+                fees.append(fee)
+
+            vars(module).update(function=function, method=[].append, floats=array("d", [0.5]))
+            module.subclass = type("Rates", (dict,), {})()
             vars(module).update(fee=0, rates={}, settings=record(("fee", int))(0))
             type(module.settings).__module__ = __name__
             options = {"migrate": lambda state, keep=keep: keep(state.pop("fee"))}

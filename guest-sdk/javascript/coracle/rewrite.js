@@ -14,6 +14,9 @@ function isVariable(name) {
   }
 }
 
+/** @type {(name: string) => string} An expression that reads a variable which may not exist. */
+const valueOf = (name) => `typeof ${name} === "undefined" ? void 0 : ${name}`;
+
 /**
  * Appends code that registers a file's top-level declarations. Matches from inner scopes are harmless.
  * @param {string} source
@@ -21,7 +24,7 @@ function isVariable(name) {
  */
 export function announced(source, file) {
   const names = [...new Set(Array.from(source.matchAll(DECLARATION), ([, name]) => name))].filter(isVariable);
-  const values = names.map((name) => `[${JSON.stringify(name)}]: typeof ${name} === "undefined" ? void 0 : ${name}`);
+  const values = names.map((name) => `[${JSON.stringify(name)}]: ${valueOf(name)}`);
   return names.length > 0
     ? `${source}\n;coracleBuild.found(${JSON.stringify(file)}, { ${values.join(", ")} });\n`
     : source;
@@ -125,6 +128,9 @@ export function withClassNames(bundle, isAuthors, originalName) {
 /** Matches a top-level `var` statement as esbuild prints it, without the keyword. */
 const VAR = /(?<=^var ).*(?:\n[ \])}].*)*/gm;
 
+/** Matches the name of a top-level function as esbuild prints it. */
+const FUNCTION = /(?<=^(?:async )?function\*? )[^\s(]+(?=\()/g;
+
 /** Matches the characters of a name, in which esbuild escapes everything but ASCII. */
 const WORD = /(?:\\u\{\w+\}|[\w$\\])+/g;
 
@@ -143,14 +149,17 @@ function namesDeclaredBy(statement) {
 }
 
 /**
- * Returns a statement that lets the SDK read the author's top-level variables, each of which esbuild prints as a `var`.
+ * Returns a statement that lets the SDK read the author's top-level variables and functions.
  * @param {string} bundle
  * @param {(line: number) => boolean} isAuthors
  */
 export function variablesReader(bundle, isAuthors) {
   const lines = bundle.split("\n").map((text, index) => (isAuthors(index + 1) ? text : text.replace(/^var /, "")));
   const names = (lines.join("\n").match(VAR) ?? []).flatMap(namesDeclaredBy);
-  return `coracleBuild.variables(() => [${names.join(", ")}]);`;
+  const functions = lines.flatMap((text, index) => (isAuthors(index + 1) && text.match(FUNCTION)) || []);
+  // A line of a template literal can look like a declaration.
+  const values = [...names, ...functions.filter(isVariable)].map(valueOf);
+  return `coracleBuild.variables(() => [${values.join(", ")}]);`;
 }
 
 /** Patches esbuild's `async` helper so that calls create no reference cycles. @param {string} bundle */

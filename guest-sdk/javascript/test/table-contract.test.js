@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Integer, MapOf, Table, tuple } from "../coracle.js";
+import { authorsVariables } from "../coracle/classes.js";
 import { load } from "../coracle/load.js";
 import { variablesReader } from "../coracle/rewrite.js";
 import { Tables } from "../coracle/tables/tables.js";
@@ -82,12 +83,22 @@ var {
   "a b": \\u00E9
 } = { pair: [] };
 var [item] = [];
+var floats = new Float64Array(1);
+var derived = Object.create({ fee: 0 });
+var list = new (class extends Array {})();
+async function* declared() {
+}
+var script = \`
+var absent = 1;
+function missing() {}\`;
 `;
 
 /** Restores a state whose `fee` is passed to `statement` as `value`. Returns what a conversion then reads. */
-function restoredWith(statement, fee) {
-  const reader = variablesReader(VARIABLES, (line) => line > 1);
-  const keep = new Function(`${VARIABLES}${reader} return (value, machine) => void (${statement});`)();
+function restoredWith(statement, fee, declarations = "") {
+  authorsVariables.length = 0;
+  const source = `${VARIABLES}${declarations}\n`;
+  const reader = variablesReader(source, (line) => line > 1);
+  const keep = new Function(`${source}${reader} return (value, machine) => void (${statement});`)();
   const machineOf = (version) =>
     class {
       static formerFields = { fee: keep };
@@ -120,6 +131,19 @@ test("a property of the global object counts as a variable", (context) => {
   assert.deepEqual(restoredWith("globalThis.copied = machine", 3).inputs, [".copies"]);
   for (const statement of ["globalThis.copied = { value }", "globalThis.copied.value = value + 1"]) {
     assert.deepEqual(restoredWith(statement, 3).inputs, ["t"], statement);
+  }
+});
+
+test("a copy is found in a property of any object that the author can declare", (context) => {
+  context.after(() => delete globalThis[Symbol.for("fee")]);
+  for (const place of ["declared.fee", "floats[0]", "derived.fee", "list.fee", 'globalThis[Symbol.for("fee")]']) {
+    assert.deepEqual(restoredWith(`${place} = value`, 3).inputs, ["t"], place);
+  }
+});
+
+test("a variable that cannot be inspected counts as a copy", () => {
+  for (const declaration of ["var weak = new WeakMap();", "var Fees = class {\n  static #fee;\n};"]) {
+    assert.deepEqual(restoredWith("value", 3, declaration).inputs, ["t"], declaration);
   }
 });
 

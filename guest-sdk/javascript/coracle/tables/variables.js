@@ -1,6 +1,7 @@
 // Lists the contents of the author's variables, to detect that a restore has copied a part of the state into them.
 
 import { isPlain } from "../bare.js";
+import { CONTENTS } from "../bases.js";
 import { authorsVariables } from "../classes.js";
 
 /** @import { Root } from "../classes.js" */
@@ -13,33 +14,55 @@ export const hasRestoreCode = ({ machine, classes }) =>
   Boolean(machine.restore) ||
   [...classes.layouts.values()].some(({ former }) => [...former.values()].some((to) => typeof to === "function"));
 
-/** @type {(object: object, key: string) => unknown} Runs no getter, which could have side effects. */
+/** A static private field as esbuild prints it. Only the code of its class can read such a field. */
+const STATIC_PRIVATE = /^ {2}static #[^\s(]+(?:;| = )/m;
+
+/** @type {(object: object, key: PropertyKey) => unknown} Runs no getter, which could have side effects. */
 const storedValue = (object, key) => Object.getOwnPropertyDescriptor(object, key)?.value;
 
-/** @type {(value: any, root: Root) => unknown[]} */
-function partsOf(value, { classes }) {
+/** @type {(value: any) => boolean} */
+const isOpaque = (value) =>
+  value instanceof WeakMap ||
+  value instanceof WeakSet ||
+  (typeof value === "function" && STATIC_PRIVATE.test(Function.prototype.toString.call(value)));
+
+/** @type {(value: any) => Iterable<unknown>} The contents that a built-in class does not store as properties. */
+function contentsOf(value) {
   if (value instanceof Map) return [...value.keys(), ...value.values()];
-  if (Array.isArray(value) || value instanceof Set || value instanceof Uint8Array) return [...value];
+  if (Array.isArray(value) || value instanceof Set) return value;
+  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   if (value instanceof Date) return [value.getTime()];
+  // A new symbol differs in each listing, so an opaque value always counts as changed.
+  return isOpaque(value) ? [Symbol()] : [];
+}
+
+/** @type {(value: any, root: Root) => unknown[]} Omits the fields of a library's objects, which may be caches. */
+function propertiesOf(value, { classes }) {
   const prototype = Object.getPrototypeOf(value);
   const layout = classes.layouts.get(prototype);
-  if (!layout && prototype !== null && !isPlain(value) && !classes.names.has(value)) return [];
-  const fields = Object.keys(value).flatMap((key) => [key, storedValue(value, key)]);
-  return [...fields, ...Array.from(layout?.privates.values() ?? [], ({ get }) => get(value))];
+  const isInstance = prototype !== null && !isPlain(value) && Object.hasOwn(prototype, "constructor");
+  const isFunction = typeof value === "function";
+  if (isInstance && !layout && !isFunction && !Array.isArray(value)) return [];
+  const keys = isFunction ? Object.keys(value) : Reflect.ownKeys(value);
+  if (Array.isArray(value)) keys.splice(0, keys.indexOf("length"));
+  const privates = [...(layout?.privates ?? [])].filter(([name]) => name !== CONTENTS);
+  return [...keys.flatMap((key) => [key, storedValue(value, key)]), ...privates.map(([, { get }]) => get(value))];
 }
 
 /** Omits empty values, and the machine, whose reads are tracked through any reference. @param {Root} root */
 export function variablesOf(root) {
   /** @type {(value: unknown) => boolean} */
   const matters = (value) => value !== undefined && value !== null && value !== root.machine;
-  const globals = Object.keys(globalThis).map((key) => storedValue(globalThis, key));
+  const globals = Reflect.ownKeys(globalThis).map((key) => storedValue(globalThis, key));
   const values = [...authorsVariables.flatMap((read) => read()), ...globals].filter(matters);
   const seen = new Set();
   for (let at = 0; at < values.length && values.length <= MAX_VALUES; at++) {
     const value = values[at];
     if (Object(value) !== value || seen.has(value)) continue;
     seen.add(value);
-    for (const part of partsOf(value, root)) if (matters(part)) values.push(part);
+    for (const part of contentsOf(value)) if (matters(part) && values.push(part) > MAX_VALUES) return values;
+    for (const part of propertiesOf(value, root)) if (matters(part)) values.push(part);
   }
   return values;
 }

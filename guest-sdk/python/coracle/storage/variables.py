@@ -1,11 +1,13 @@
 """Lists the contents of the project's variables, to detect that a restore has copied a part of the state into them."""
 
+from array import array
 from collections import deque
 from collections.abc import Iterable
 from enum import EnumType
+from functools import partial
 from gc import get_referents
 from operator import is_not
-from types import FunctionType, ModuleType, SimpleNamespace
+from types import BuiltinMethodType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any
 
 from ..layouts import attributes_of, slots_of
@@ -16,13 +18,26 @@ MAX_VALUES = 200_000
 SCALARS = frozenset([str, bytes, int, float, bool])
 
 
-def parts_of(value: Any, machine: object) -> Iterable[Any]:
+def contents_of(value: Any, machine: object) -> Iterable[Any]:
     if isinstance(value, dict):
         return [part for pair in dict.items(value) if pair[1] is not None and pair[1] is not machine for part in pair]
     if isinstance(value, (list, tuple, set, frozenset, deque, bytearray)):
         return value
-    if type(value) is FunctionType:
-        return get_referents(*value.__closure__) if value.__closure__ and is_own(value.__module__ or "") else ()
+    if isinstance(value, array):
+        # The items would be new objects in each listing, but Python has only one object for each byte value.
+        return value.tobytes()
+    if isinstance(value, (MethodType, BuiltinMethodType)):
+        return [value.__self__]
+    if isinstance(value, (staticmethod, classmethod)):
+        return [value.__func__]
+    if isinstance(value, partial):
+        return [value.func, value.args, value.keywords]
+    if type(value) is FunctionType and is_own(value.__module__ or ""):
+        return [*get_referents(*value.__closure__ or ()), value.__defaults__, value.__kwdefaults__, vars(value)]
+    return ()
+
+
+def members_of(value: Any) -> Iterable[Any]:
     if isinstance(value, (ModuleType, type)):
         if not is_own(value.__name__ if isinstance(value, ModuleType) else value.__module__):
             return ()
@@ -43,7 +58,8 @@ def variables(machine: object = None) -> list[object]:
             break
         if type(value) not in SCALARS and id(value) not in seen:
             seen.add(id(value))
-            values += [part for part in parts_of(value, machine) if part is not None and part is not machine]
+            parts = [*contents_of(value, machine), *members_of(value)]
+            values += [part for part in parts if part is not None and part is not machine]
     return values
 
 
