@@ -164,6 +164,29 @@ fn a_plugin_needs_the_contract_only_if_it_asks() {
 }
 
 #[test]
+fn text_and_bytes_are_compared_across_containers_with_the_same_json() {
+    let retyped = |shapes: [&Value; 2]| {
+        let [old, new] = shapes.map(|shape| {
+            let mut schema = Schema::clone(&schema(shape));
+            schema.timers_by_value = true;
+            schema
+        });
+        retyped_parameters(&old, &new).remove("ring")
+    };
+    let (text, bytes) = (json!({"type": "string"}), text_of("base64"));
+    let tuple = json!({"type": "array", "prefixItems": [bytes, text]});
+    let record = json!({"type": "object", "properties": {"key": bytes, "name": text}});
+    let list = json!({"type": "array", "items": bytes});
+    let map = json!({"type": "object", "additionalProperties": bytes});
+    for (fixed, open, path) in [(&tuple, &list, "a[1]"), (&record, &map, "a.name")] {
+        assert_eq!(retyped([fixed, open]).as_deref(), Some(path));
+        assert_eq!(retyped([open, fixed]).as_deref(), Some("a[]"));
+    }
+    let fewer_fields = json!({"type": "object", "properties": {"key": bytes}});
+    assert_eq!(retyped([&record, &fewer_fields]), None);
+}
+
+#[test]
 fn a_parameter_that_changes_between_text_and_bytes_is_named() {
     let retyped = |shapes: [&Value; 2], timers_by_value| {
         let [old, new] = shapes.map(|shape| {

@@ -3,12 +3,47 @@
 //! Bytes travel as base64, so a plugin would accept the other kind of string in a pending call, and misread it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use super::scalars::Format;
 use crate::{Method, MethodKind, Primitive, Schema, Type};
 
-/// The path of each string in a method's parameters, and whether the string holds bytes.
-type Strings = BTreeSet<(String, bool)>;
+/// The size limit of a schema bounds the number of paths.
+type Paths<'a> = BTreeSet<Vec<Step<'a>>>;
+
+/// A part of the path to a value. `None` stands for every item of a list, or every value of a map.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step<'a> {
+    Parameter(&'a str),
+    Key,
+    Item(Option<usize>),
+    Field(Option<&'a str>),
+}
+
+impl Step<'_> {
+    /// A tuple has the same JSON as a list, and a record has the same JSON as a map.
+    fn overlaps(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Item(None), Self::Item(_))
+            | (Self::Item(_), Self::Item(None))
+            | (Self::Field(None), Self::Field(_))
+            | (Self::Field(_), Self::Field(None)) => true,
+            _ => self == other,
+        }
+    }
+}
+
+impl fmt::Display for Step<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Parameter(name) => f.write_str(name),
+            Self::Key => f.write_str("{}"),
+            Self::Item(None) | Self::Field(None) => f.write_str("[]"),
+            Self::Item(Some(index)) => write!(f, "[{index}]"),
+            Self::Field(Some(name)) => write!(f, ".{name:.80}"),
+        }
+    }
+}
 
 /// Maps the name of each affected method to the path of one such parameter or field.
 pub fn retyped_parameters(old: &Schema, new: &Schema) -> BTreeMap<String, String> {
@@ -21,42 +56,57 @@ pub fn retyped_parameters(old: &Schema, new: &Schema) -> BTreeMap<String, String
         if before.kind == MethodKind::Query || before.params == after.params {
             return None;
         }
-        let read = strings(after);
-        let (path, _) = strings(before).into_iter().find(|(path, is_bytes)| {
-            read.contains(&(path.clone(), !is_bytes)) && !read.contains(&(path.clone(), *is_bytes))
-        })?;
+        let ([old_text, old_bytes], [text, bytes]) = (strings(before), strings(after));
+        let path =
+            misread(&old_text, &text, &bytes).or_else(|| misread(&old_bytes, &bytes, &text))?;
         Some((before.name.clone(), path))
     });
     retyped.collect()
 }
 
-fn strings(method: &Method) -> Strings {
-    let mut found = Strings::new();
+/// Returns a path in `written` at which the new plugin reads the `other` kind of string, but not the `same` kind.
+fn misread<'a>(written: &Paths<'a>, same: &Paths<'a>, other: &Paths<'a>) -> Option<String> {
+    let only_other = Vec::from_iter(other.difference(same));
+    let path = written.difference(same).find(|path| {
+        only_other.iter().any(|read| {
+            read.len() == path.len() && read.iter().zip(*path).all(|(a, b)| a.overlaps(*b))
+        })
+    })?;
+    Some(path.iter().map(Step::to_string).collect())
+}
+
+/// Returns the paths of the text and of the bytes in a method's parameters.
+fn strings(method: &Method) -> [Paths<'_>; 2] {
+    let mut found = [Paths::new(), Paths::new()];
     for param in method.params.iter().flatten() {
-        collect(&param.shape, &param.name, &mut found);
+        collect(&param.shape, &[Step::Parameter(&param.name)], &mut found);
     }
     found
 }
 
-fn collect(shape: &Type, path: &str, found: &mut Strings) {
+fn collect<'a>(shape: &'a Type, path: &[Step<'a>], found: &mut [Paths<'a>; 2]) {
     let is_bytes = Format::of(shape) == Some(Format::Bytes);
     if is_bytes || shape.primitive == Some(Primitive::String) {
-        found.insert((path.to_owned(), is_bytes));
+        found[usize::from(is_bytes)].insert(path.to_vec());
         return;
     }
     for option in &shape.any_of {
         collect(option, path, found);
     }
+    let mut enter = |step, inner: &'a Type| collect(inner, &[path, &[step]].concat(), found);
     if let Some(keys) = shape.keys.as_ref().or(shape.property_names.as_ref()) {
-        collect(keys, &format!("{path}{{}}"), found);
+        enter(Step::Key, keys);
     }
-    for item in shape.items.iter().chain(&shape.additional_properties) {
-        collect(item, &format!("{path}[]"), found);
+    if let Some(item) = &shape.items {
+        enter(Step::Item(None), item);
+    }
+    if let Some(value) = &shape.additional_properties {
+        enter(Step::Field(None), value);
     }
     for (index, item) in shape.prefix_items.iter().enumerate() {
-        collect(item, &format!("{path}[{index}]"), found);
+        enter(Step::Item(Some(index)), item);
     }
     for (name, field) in &shape.properties {
-        collect(field, &format!("{path}.{name:.80}"), found);
+        enter(Step::Field(Some(name)), field);
     }
 }
