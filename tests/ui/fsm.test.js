@@ -110,6 +110,26 @@ test("a proxy's mocked page with status 200 is not shown as the reply to a comma
   }
 });
 
+test("a command is applied once if a proxy's mocked error resembles a problem document", async (t) => {
+  await cluster.run("fsm create forwarded probe");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/forwarded");
+  await ui.fill({ n: "7" });
+  await ui.page.evaluate(() => {
+    const original = window.fetch;
+    window.fetch = async (url, init) => {
+      const response = await original(url, init);
+      if (init?.method !== "POST") return response;
+      window.fetch = original;
+      return Response.json({ detail: "Bad Gateway" }, { status: 502 });
+    };
+  });
+  for (const answer of [/may have been applied/, /earlier attempt 7$/]) {
+    await ui.press("Send command");
+    await ui.sees(answer, ui.part("Response"));
+  }
+});
+
 test("a proxy's mocked JSON with status 200 is not taken for a removal", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   await ui.page.route("**/v1/fsms/absent", (route) => route.fulfill({ json: { name: "Maintenance" } }));

@@ -109,7 +109,9 @@ export async function connect(url, init) {
   if (response.ok) return response;
   if (response.status === 401) onEnded();
   const problem = await response.json().catch(() => null);
-  throw new ApiError(typeof problem?.detail === "string" ? problem : proxyProblem(response.status, unreachable));
+  // A proxy's own JSON often has a `detail` too, but only a node reports an outcome.
+  const isFromNode = typeof problem?.detail === "string" && typeof problem.outcome === "string";
+  throw new ApiError(isFromNode ? problem : proxyProblem(response.status, unreachable));
 }
 
 /**

@@ -87,12 +87,13 @@ fn replies() {
         response(
             "503 no",
             "content-type: application/json\r\n",
-            "{\"ready\":false}",
+            r#"{"ok":false,"checks":[]}"#,
         ),
         response("500 no", "", "<html>"),
         response("302 no", "location: /there\r\n", ""),
         // A proxy's own answer: the request may have got through.
         response("503 no", "", "<html>"),
+        response("502 no", PROBLEM, r#"{"detail":"Bad Gateway"}"#),
     ];
     let seen = Cell::new(0_u64);
     fuzz!(4_000, 300, |tape: &[u8]| {
@@ -112,7 +113,7 @@ fn replies() {
             (Some(2 | 3), Err(ClientError::Problem(heard))) => assert_eq!(**heard, problem()),
             (Some(4), Ok(_))
             | (Some(5 | 6), Err(ClientError::Protocol(_)))
-            | (Some(7), Err(ClientError::Unknown(_))) => {}
+            | (Some(7 | 8), Err(ClientError::Unknown(_))) => {}
             (Some(which), heard) => panic!("response {which} was read as {heard:?}"),
             (None, Err(error)) => assert!(!error.to_string().is_empty(), "it says why"),
             (None, Ok(_)) => seen.set(seen.get() + 1),

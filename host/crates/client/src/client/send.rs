@@ -337,10 +337,14 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
                     .or_else(|| header_number(&headers, header::INDEX));
                 Failed::Problem(Box::new(problem))
             }
-            Err(e) => Failed::Protocol(AttemptError {
-                endpoint: endpoint.clone(),
-                reason: format!("status {} with malformed error details: {e}", parts.status),
-            }),
+            // Some gateways send problem documents of their own.
+            Err(e) => super::proxy::failed(
+                parts.status,
+                AttemptError {
+                    endpoint: endpoint.clone(),
+                    reason: format!("status {} with malformed error details: {e}", parts.status),
+                },
+            ),
         });
     }
     // A failed readiness probe returns 503 with a JSON body. So do many gateways, whose body is not a probe.
