@@ -169,7 +169,8 @@ impl Stage {
             &json!({"id": "paper", "from": 1}),
         );
         let row = json!({"table": "notes", "key": "latest", "value": "text"});
-        leader.call(fsms::TABLES, "put", &row);
+        let stored = leader.apply(fsms::TABLES, LATEST, &format!("put {row}"));
+        assert_eq!(stored.status, 200, "{}", stored.text());
         let limits = json!({"limits": {"log_bytes": 1000}});
         leader.change(&format!("PATCH /v1/fsms/{}/limits", fsms::READS), &limits);
         // An upgrade may spend most of its timeout waiting for an unhealthy node. Repeating it is harmless here.

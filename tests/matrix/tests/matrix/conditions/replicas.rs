@@ -5,7 +5,7 @@ use coracle_it::{Cluster, eventually, failpoints_binary};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::fsms::{self, READS, UPGRADED};
+use crate::fsms::{self, READS, TABLES, UPGRADED};
 use crate::leader::transfer;
 use crate::rows::{Serves, listeners::listen};
 use crate::sheet::Sheet;
@@ -27,6 +27,10 @@ fn apply_large(stage: &Stage, fsm: &str, word: &str) -> u64 {
     let text = word.to_owned() + &noise.collect::<String>();
     let command = match fsm {
         UPGRADED => format!("put {}", json!({"key": text, "value": text})),
+        TABLES => {
+            let row = json!({"table": "padding", "key": "large", "value": text});
+            format!("put {row}")
+        }
         _ => format!("transfer {}", transfer(&text)),
     };
     let response = stage.leader.apply(fsm, &format!("{word}burden"), &command);
