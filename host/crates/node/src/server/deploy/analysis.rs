@@ -31,8 +31,13 @@ impl<'a> UpgradeAnalysis<'a> {
             .iter()
             .map(|reason| format!("a row does not match the old schema: {reason}"));
         let timers = self.new_timers().filter(|method| !may_be_callback(method));
-        let timers =
-            timers.map(|method| format!("the pending timers of `{}` are dropped", method.name));
+        let timers = timers.map(|method| {
+            format!(
+                "the pending timers of `{}` are dropped, so a probation does not roll back while such a timer is \
+                 pending",
+                method.name
+            )
+        });
         let mut way = WayBack::new(Way::Code, None);
         way.closes_when = writes
             .chain(values)
