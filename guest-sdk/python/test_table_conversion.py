@@ -5,6 +5,7 @@ import random
 import struct
 import unittest
 from array import array
+from collections import ChainMap, UserDict
 from dataclasses import field, make_dataclass
 from enum import Enum
 from functools import cache
@@ -188,13 +189,18 @@ class Conversion(PluginTest):
             (lambda fee: module.method(fee), {b"users"}),
             (lambda fee: setattr(module.subclass, "fee", fee), {b"users"}),
             (lambda fee: module.floats.append(fee), {b"users"}),
+            (lambda fee: module.wrapped.update(fee=fee), {b"users"}),
+            (lambda fee: module.chained.update(fee=fee), {b"users"}),
+            (lambda fee: module.slotted.update(fee=fee), {b"users"}),
             (lambda fee: None, {b".copies"}),
         ]:
 
             def function(fee, fees=[]):  # noqa: B006
                 fees.append(fee)
 
-            vars(module).update(function=function, method=[].append, floats=array("d", [0.5]))
+            vars(module).update(function=function, method=[].append, floats=array("d", [0.5] * 65536))
+            vars(module).update(wrapped=UserDict(), chained=ChainMap())
+            module.slotted = type("Settings", (dict,), {"__slots__": (), "__getattr__": dict.__getitem__})()
             module.subclass = type("Rates", (dict,), {})()
             vars(module).update(fee=0, rates={}, settings=record(("fee", int))(0))
             type(module.settings).__module__ = __name__

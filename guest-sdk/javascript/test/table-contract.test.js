@@ -141,8 +141,27 @@ test("a copy is found in a property of any object that the author can declare", 
   }
 });
 
+test("a copy is found in an instance of an anonymous class or of a constructor function", () => {
+  const anonymous = "var settings = new class {\n  fee = 0;\n}();";
+  const named = 'function Settings() {\n}\ncoracleBuild.found("a.js", { Settings });\nvar settings = new Settings();';
+  for (const declarations of [anonymous, named]) {
+    assert.deepEqual(restoredWith("settings.fee = value", 3, declarations).inputs, ["t"], declarations);
+    assert.deepEqual(restoredWith("value", 3, declarations).inputs, [".copies"], declarations);
+  }
+});
+
+test("a large typed array counts as a copy only if its contents change", () => {
+  const declaration = "var table = new Uint32Array(65536);";
+  assert.deepEqual(restoredWith("value", 3, declaration).inputs, [".copies"]);
+  assert.deepEqual(restoredWith("table[65535] = value", 3, declaration).inputs, ["t"]);
+});
+
 test("a variable that cannot be inspected counts as a copy", () => {
-  for (const declaration of ["var weak = new WeakMap();", "var Fees = class {\n  static #fee;\n};"]) {
+  for (const declaration of [
+    "var weak = new WeakMap();",
+    "var Fees = class {\n  static #fee;\n};",
+    "var fees = new class {\n  #fee = 0;\n}();",
+  ]) {
     assert.deepEqual(restoredWith("value", 3, declaration).inputs, ["t"], declaration);
   }
 });

@@ -182,7 +182,9 @@ def attributes_of(value: Any, slots: dict[str, MemberDescriptorType]) -> dict[st
             found[name] = slot.__get__(value)
         except AttributeError:
             pass
-    found |= getattr(value, "__dict__", {})
+    # For an instance without a dictionary, `getattr` would run the author's `__getattr__`.
+    if type(value).__dictoffset__:
+        found |= getattr(value, "__dict__", {})
     return {name: item for name, item in found.items() if name not in BOOKKEEPING}
 
 

@@ -9,6 +9,9 @@ import { authorsVariables } from "../classes.js";
 /** Variables with more values than this count as changed. */
 const MAX_VALUES = 200_000;
 
+/** The number of bytes of a buffer that count as one value. */
+const CHUNK_BYTES = 64;
+
 /** @type {(root: Root) => boolean} True if a restore passes saved values to a function of the author. */
 export const hasRestoreCode = ({ machine, classes }) =>
   Boolean(machine.restore) ||
@@ -16,6 +19,9 @@ export const hasRestoreCode = ({ machine, classes }) =>
 
 /** A static private field as esbuild prints it. Only the code of its class can read such a field. */
 const STATIC_PRIVATE = /^ {2}static #[^\s(]+(?:;| = )/m;
+
+/** A private field of an instance as esbuild prints it. */
+const PRIVATE = /^ +#[^\s(]+(?:;| = )/m;
 
 /** @type {(object: object, key: PropertyKey) => unknown} Runs no getter, which could have side effects. */
 const storedValue = (object, key) => Object.getOwnPropertyDescriptor(object, key)?.value;
@@ -26,12 +32,19 @@ const isOpaque = (value) =>
   value instanceof WeakSet ||
   (typeof value === "function" && STATIC_PRIVATE.test(Function.prototype.toString.call(value)));
 
+/** Yields strings, because they are compared by value. @param {Uint8Array} bytes */
+function* chunksOf(bytes) {
+  for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
+    yield Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + CHUNK_BYTES));
+  }
+}
+
 /** @type {(value: any) => Iterable<unknown>} The contents that a built-in class does not store as properties. */
 function contentsOf(value) {
   if (value instanceof Map) return [...value.keys(), ...value.values()];
   if (Array.isArray(value) || value instanceof Set) return value;
-  if (value instanceof ArrayBuffer) return new Uint8Array(value);
-  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  if (value instanceof ArrayBuffer) return chunksOf(new Uint8Array(value));
+  if (ArrayBuffer.isView(value)) return chunksOf(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
   if (value instanceof Date) return [value.getTime()];
   // A new symbol differs in each listing, so an opaque value always counts as changed.
   return isOpaque(value) ? [Symbol()] : [];
@@ -43,7 +56,13 @@ function propertiesOf(value, { classes }) {
   const layout = classes.layouts.get(prototype);
   const isInstance = prototype !== null && !isPlain(value) && Object.hasOwn(prototype, "constructor");
   const isFunction = typeof value === "function";
-  if (isInstance && !layout && !isFunction && !Array.isArray(value)) return [];
+  if (isInstance && !layout && !isFunction && !Array.isArray(value)) {
+    const Class = storedValue(prototype, "constructor");
+    // Anonymous classes, constructor functions and classes with custom save functions have no layout.
+    const isAuthors = typeof Class === "function" && (classes.names.has(Class) || storedValue(Class, "name") === "");
+    if (!isAuthors || ArrayBuffer.isView(value)) return [];
+    if (PRIVATE.test(Function.prototype.toString.call(Class))) return [Symbol()];
+  }
   const keys = isFunction ? Object.keys(value) : Reflect.ownKeys(value);
   if (Array.isArray(value)) keys.splice(0, keys.indexOf("length"));
   const privates = [...(layout?.privates ?? [])].filter(([name]) => name !== CONTENTS);

@@ -1,12 +1,11 @@
 """Lists the contents of the project's variables, to detect that a restore has copied a part of the state into them."""
 
 from array import array
-from collections import deque
+from collections import ChainMap, UserDict, UserList, deque
 from collections.abc import Iterable
 from enum import EnumType
 from functools import partial
 from gc import get_referents
-from operator import is_not
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any
 
@@ -21,11 +20,12 @@ SCALARS = frozenset([str, bytes, int, float, bool])
 def contents_of(value: Any, machine: object) -> Iterable[Any]:
     if isinstance(value, dict):
         return [part for pair in dict.items(value) if pair[1] is not None and pair[1] is not machine for part in pair]
-    if isinstance(value, (list, tuple, set, frozenset, deque, bytearray)):
+    if isinstance(value, (list, tuple, set, frozenset, deque)):
         return value
-    if isinstance(value, array):
-        # The items would be new objects in each listing, but Python has only one object for each byte value.
-        return value.tobytes()
+    if isinstance(value, (array, bytearray)):
+        return [bytes(value)]
+    if isinstance(value, (UserDict, UserList, ChainMap)):
+        return vars(value).values()
     if isinstance(value, (MethodType, BuiltinMethodType)):
         return [value.__self__]
     if isinstance(value, (staticmethod, classmethod)):
@@ -63,6 +63,11 @@ def variables(machine: object = None) -> list[object]:
     return values
 
 
+def differ(before: object, after: object) -> bool:
+    # Each listing copies the contents of a buffer. Other objects may have a costly or lenient `__eq__`.
+    return before != after if type(before) is type(after) is bytes else before is not after
+
+
 def have_changed(before: list[object], machine: object) -> bool:
     after = variables(machine)
-    return len(after) != len(before) or len(after) > MAX_VALUES or any(map(is_not, before, after))
+    return len(after) != len(before) or len(after) > MAX_VALUES or any(map(differ, before, after))
