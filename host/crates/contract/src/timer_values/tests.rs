@@ -184,6 +184,9 @@ fn text_and_bytes_are_compared_across_containers_with_the_same_json() {
     }
     let fewer_fields = json!({"type": "object", "properties": {"key": bytes}});
     assert_eq!(retyped([&record, &fewer_fields]), None);
+    let pairs = |value| json!({"type": "array", "items": {"prefixItems": [text, value]}});
+    assert_eq!(retyped([&pairs(&text), &map]).as_deref(), Some("a[][1]"));
+    assert_eq!(retyped([&pairs(&bytes), &map]), None);
 }
 
 #[test]

@@ -67,12 +67,26 @@ pub fn retyped_parameters(old: &Schema, new: &Schema) -> BTreeMap<String, String
 /// Returns a path in `written` at which the new plugin reads the `other` kind of string, but not the `same` kind.
 fn misread<'a>(written: &Paths<'a>, same: &Paths<'a>, other: &Paths<'a>) -> Option<String> {
     let only_other = Vec::from_iter(other.difference(same));
-    let path = written.difference(same).find(|path| {
-        only_other.iter().any(|read| {
-            read.len() == path.len() && read.iter().zip(*path).all(|(a, b)| a.overlaps(*b))
-        })
-    })?;
+    let path = written
+        .difference(same)
+        .find(|path| only_other.iter().any(|read| overlap(path, read)))?;
     Some(path.iter().map(Step::to_string).collect())
+}
+
+/// Returns true if the new plugin can read a value at the path `read` that was written at the path `written`.
+fn overlap(written: &[Step<'_>], read: &[Step<'_>]) -> bool {
+    use Step::{Field, Item, Key};
+
+    match (written, read) {
+        ([], []) => true,
+        // JavaScript also reads a map from a list of pairs.
+        ([Item(_), Item(None | Some(0)), written @ ..], [Key, read @ ..])
+        | ([Item(_), Item(None | Some(1)), written @ ..], [Field(None), read @ ..]) => {
+            overlap(written, read)
+        }
+        ([a, written @ ..], [b, read @ ..]) => a.overlaps(*b) && overlap(written, read),
+        _ => false,
+    }
 }
 
 /// Returns the paths of the text and of the bytes in a method's parameters.
