@@ -297,7 +297,8 @@ fn default_hint(error: &ClientError) -> Option<String> {
              `coracle call`, you can safely repeat that command"
         }
         ClientError::Protocol(_) => {
-            "check that --endpoint names the HTTP port of a node, and that `coracle` is not older than the node"
+            "check that --endpoint names the HTTP port of a node, and that `coracle` is not older than the node. A \
+             change that you requested may have been applied; check before retrying"
         }
         ClientError::NoAnswer(_) => "retry, specify more endpoints, or increase --timeout",
         ClientError::Problem(problem) => match problem.code {
