@@ -6,7 +6,13 @@ from collections.abc import Iterable
 from enum import EnumType
 from functools import partial
 from gc import get_referents
-from types import BuiltinMethodType, FunctionType, MethodType, ModuleType, SimpleNamespace
+from types import (
+    BuiltinMethodType,
+    FunctionType,
+    MethodType,
+    ModuleType,
+    SimpleNamespace,
+)
 from typing import Any
 
 from ..layouts import attributes_of, slots_of
