@@ -12,6 +12,7 @@ FOREIGN = {
     "futures_core::BoxStream": "futures_util::stream::BoxStream",
     "futures_core::Stream": "futures_util::Stream",
     "quinn_proto::ConnectionError": "quinn::ConnectionError",
+    "ring::Tag": "ring::hmac::Tag",
     "rustls::TimeProvider": "rustls::time_provider::TimeProvider",
     "rustls_pki_types::CertificateDer": "rustls::pki_types::CertificateDer",
     "rustls_pki_types::PrivateKeyDer": "rustls::pki_types::PrivateKeyDer",
@@ -159,8 +160,11 @@ class Scope:
         declared = (it for it in block["generics"]["params"] if "lifetime" not in it["kind"])
         # A bound has no elided lifetimes.
         bound = f"{own}: {trait}".replace("'_", "'static").replace("& ", "&'static ")
-        has = self.function([], [], "", name="has", further=bound)
-        return self.function([], [], f"{has} has::<{', '.join(it['name'] for it in declared)}>(); {' '.join(lines)}")
+        # Like the header of the implementation, an argument implies that the type's references are valid.
+        inputs = [f"_: std::marker::PhantomData<{own}>"]
+        has = self.function([], inputs, "", name="has", further=bound)
+        call = f"has::<{', '.join(it['name'] for it in declared)}>(std::marker::PhantomData);"
+        return self.function([], inputs, f"{has} {call} {' '.join(lines)}")
 
     def call(self, name: str, function: Json) -> str:
         inputs = [f"a{at}: {self.type(it)}" for at, (_, it) in enumerate(function["sig"]["inputs"])]
