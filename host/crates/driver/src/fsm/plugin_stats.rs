@@ -87,8 +87,13 @@ impl PluginStats {
     }
 
     /// Fills in the part of a worker's status that comes from these counts.
+    #[expect(deprecated, reason = "released programs read `before_plugin`")]
     pub(super) fn report(&self, totals: Totals) -> Totals {
         Totals {
+            before_plugin: (
+                totals.calls().saturating_sub(self.plugin_calls),
+                totals.failed.saturating_sub(self.plugin_failures),
+            ),
             plugin_calls: self.plugin_calls,
             plugin_failures: self.plugin_failures,
             made_dormant: self.made_dormant,

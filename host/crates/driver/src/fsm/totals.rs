@@ -38,6 +38,10 @@ pub struct Totals {
     pub fuel_of_failed: u64,
     /// The value of `failed` at the last snapshot.
     pub failed_at_snapshot: u64,
+    /// The values of [`calls`](Self::calls) and `failed` when the running plugin began, or 0 if the plugin began before
+    /// this process.
+    #[deprecated(note = "use `plugin_calls` and `plugin_failures`")]
+    pub before_plugin: (u64, u64),
     /// The calls since the running plugin began. This field and the next four survive a restart after an upgrade.
     pub plugin_calls: u64,
     pub plugin_failures: u64,

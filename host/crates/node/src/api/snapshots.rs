@@ -72,8 +72,17 @@ pub trait SnapshotService: Send + Sync {
     }
 
     /// Verifies a fully uploaded image.
-    fn finish_image(self: Arc<Self>, caller: Caller, image: DigestHex) -> Future<UploadReceived> {
+    fn finish_image(self: Arc<Self>, image: DigestHex) -> Future<UploadReceived> {
         not_served()
+    }
+
+    /// Verifies an image that `caller` has fully uploaded.
+    fn finish_image_by(
+        self: Arc<Self>,
+        caller: Caller,
+        image: DigestHex,
+    ) -> Future<UploadReceived> {
+        self.finish_image(image)
     }
 
     /// Restores an fsm from an image, and returns the log entry of the restore.

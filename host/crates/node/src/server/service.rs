@@ -371,7 +371,8 @@ impl SnapshotService for Services {
     serve! {
         fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> UploadReceived
             = restores.add_to_upload(caller, image, offset, part);
-        fn finish_image(caller: Caller, image: DigestHex) -> UploadReceived = restores.finish_upload(caller, image);
+        fn finish_image_by(caller: Caller, image: DigestHex) -> UploadReceived
+            = restores.finish_upload(caller, image);
         fn restore_by(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
             = restore_requests.restore(&caller, fsm, None, restore, deadline);
         fn restore_group(caller: Caller, fsm: String, group: u64, restore: Restore, deadline: Instant) -> Restored

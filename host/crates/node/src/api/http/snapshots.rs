@@ -313,7 +313,7 @@ async fn finish_upload(
     let Path(upload) = path.map_err(|e| bad_request(e.to_string()))?;
     let upload = digest(&upload)?;
     let time = api.time_or(&headers, FILE_TIMEOUT)?;
-    let finished = api.service().finish_image(caller, upload);
+    let finished = api.service().finish_image_by(caller, upload);
     time.act(finished).await.map(Json)
 }
 
