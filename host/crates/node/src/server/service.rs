@@ -389,6 +389,11 @@ impl SnapshotService for Services {
             = snapshots.recorded(&fsm, from, deadline);
     }
 
+    /// Fails, because an upload belongs to its caller's tenant. The routes use `finish_image_by`.
+    fn finish_image(self: Arc<Self>, _: DigestHex) -> Future<UploadReceived> {
+        not_served()
+    }
+
     /// Fails, because the fsm's history must record a caller. The routes use `restore_by`.
     fn restore(self: Arc<Self>, _: String, _: Restore, _: Instant) -> Future<Restored> {
         not_served()
