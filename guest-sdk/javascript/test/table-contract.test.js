@@ -161,6 +161,7 @@ test("a variable that cannot be inspected counts as a copy", () => {
     "var weak = new WeakMap();",
     "var Fees = class {\n  static #fee;\n};",
     "var fees = new class {\n  #fee = 0;\n}();",
+    "var Base = class {\n  #fee = 0;\n};\nvar fees = new class extends Base {\n}();",
   ]) {
     assert.deepEqual(restoredWith("value", 3, declaration).inputs, ["t"], declaration);
   }

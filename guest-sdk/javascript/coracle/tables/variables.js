@@ -32,6 +32,11 @@ const isOpaque = (value) =>
   value instanceof WeakSet ||
   (typeof value === "function" && STATIC_PRIVATE.test(Function.prototype.toString.call(value)));
 
+/** @type {(Class: unknown) => boolean} Includes inherited fields. */
+const hasPrivateFields = (Class) =>
+  typeof Class === "function" &&
+  (PRIVATE.test(Function.prototype.toString.call(Class)) || hasPrivateFields(Object.getPrototypeOf(Class)));
+
 /** Yields strings, because they are compared by value. @param {Uint8Array} bytes */
 function* chunksOf(bytes) {
   for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
@@ -61,7 +66,7 @@ function propertiesOf(value, { classes }) {
     // Anonymous classes, constructor functions and classes with custom save functions have no layout.
     const isAuthors = typeof Class === "function" && (classes.names.has(Class) || storedValue(Class, "name") === "");
     if (!isAuthors || ArrayBuffer.isView(value)) return [];
-    if (PRIVATE.test(Function.prototype.toString.call(Class))) return [Symbol()];
+    if (hasPrivateFields(Class)) return [Symbol()];
   }
   const keys = isFunction ? Object.keys(value) : Reflect.ownKeys(value);
   if (Array.isArray(value)) keys.splice(0, keys.indexOf("length"));
