@@ -235,6 +235,21 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 		`"type":{"additionalProperties":{"format":"date-time","type":"string"},"type":"object"}}]`)
 }
 
+type openCargo struct {
+	AllowUnknownFields
+	SealID []byte
+}
+
+func (h *harbour) Inspect(openCargo) {}
+
+func TestTheSchemaHasTheKnownArgumentsOfAnOpenMethod(t *testing.T) {
+	h := &harbour{}
+	Serve(h, Command(h.Inspect))
+	want := `"open_params":{"properties":{"seal_id":{"format":"byte","type":"string"}},"type":"object"}`
+	same(t, strings.Contains(string(served.schema()), want), true)
+	same(t, strings.Contains(string(served.schema()), `"params"`), false)
+}
+
 // UUID imitates the type in the common UUID packages.
 type UUID [16]byte
 

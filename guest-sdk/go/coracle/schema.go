@@ -45,6 +45,9 @@ func (m *Method) describe() record {
 	if m.arguments != nil {
 		// Declare no parameters, or the host would reject the unknown arguments that the method allows.
 		if m.arguments.called.plan.open {
+			if m.kind != queryMethod {
+				described["open_params"] = m.describeOpenArguments()
+			}
 			return described
 		}
 		for _, p := range m.arguments.parameters {
@@ -57,6 +60,15 @@ func (m *Method) describe() record {
 	}
 	described["params"] = params
 	return described
+}
+
+// describeOpenArguments returns the types of the known arguments, which the host compares in an upgrade.
+func (m *Method) describeOpenArguments() record {
+	properties := record{}
+	for _, p := range m.arguments.parameters {
+		properties[p.wireName] = schemaBuilder{isInput: true}.field(p.field)
+	}
+	return record{"type": "object", "properties": properties}
 }
 
 // A schemaBuilder produces the JSON Schema of a type: for decoding if isInput is true, and otherwise for encoding.

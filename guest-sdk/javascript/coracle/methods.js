@@ -22,6 +22,7 @@ import { Integer, typeOf } from "./types.js";
  * @property {(args: unknown) => unknown} code
  * @property {(text: string) => unknown} read Parses the arguments, or throws a Misfit.
  * @property {{ name: string, type: Described, optional?: true }[]} [params] Undefined if the host cannot check them.
+ * @property {Described} [openParams] The type of the arguments in place of `params`, which the host compares in an upgrade.
  * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback]
  *   Validates the arguments other than `answer`, for a timer method that receives answers.
  * @property {(args: unknown) => string | undefined} writePlain The canonical JSON of valid, primitive arguments.
@@ -80,8 +81,9 @@ export function declared(Machine, classes, docs) {
     }
     return { topic, type: describeOutput(type, `${Machine.name}.events.${topic}`, classes) };
   });
-  const listed = Array.from(methods.values(), ({ name, kind, doc, params, result, checksFirst }) => {
-    return { name, kind, doc: doc || undefined, params, result, checks_first: checksFirst || undefined };
+  const listed = Array.from(methods.values(), ({ name, kind, doc, params, openParams, result, checksFirst }) => {
+    const flags = { checks_first: checksFirst || undefined };
+    return { name, kind, doc: doc || undefined, params, open_params: openParams, result, ...flags };
   });
   return { methods, events, schema: JSON.stringify({ methods: listed, events, timers_by_value: true }) };
 }
@@ -127,7 +129,9 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
     classes.faults.push(`${where}.takes must name its arguments: expected an object such as { job: String }`);
   }
   const isOpen = Machine.allowUnknownFields === true;
-  const { properties, required = [], additionalProperties } = described(type, "input", classes);
+  const input = described(type, "input", classes);
+  const { properties, required = [], additionalProperties } = input;
+  const isClosed = properties && !additionalProperties && !isOpen;
   const params = Object.entries(properties ?? {}).map(([name, type]) => {
     if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is not a valid parameter name: ${EXPECTED_NAME}`);
     return { name, type, optional: required.includes(name) ? undefined : /** @type {const} */ (true) };
@@ -145,7 +149,8 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
     read,
     writePlain: (args) => (surelyFits(args) ? JSON.stringify(args, sortedNames) : undefined),
     callback: kind === "timer" ? callbackOf(type, read) : undefined,
-    params: properties && !additionalProperties && !isOpen ? params : undefined,
+    params: isClosed ? params : undefined,
+    openParams: isClosed || kind === "query" ? undefined : input,
     result,
     givesFloats: JSON.stringify(result).includes('"type":"number"'),
     doc,

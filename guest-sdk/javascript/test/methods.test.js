@@ -136,6 +136,17 @@ test("a wrong effect is a bug at once", () => {
   assert.throws(() => query("look"), /only a method .* can call emit/);
 });
 
+test("the schema has the known arguments of a method that accepts others too", () => {
+  class Inbox {
+    static allowUnknownFields = true;
+    static commands = { keep: { takes: { digest: Uint8Array } } };
+    keep() {}
+  }
+  const [{ params, open_params }] = hosted(Inbox).schema.methods;
+  assert.equal(params, undefined);
+  assert.deepEqual(open_params.properties, { digest: { type: "string", format: "byte" } });
+});
+
 test("the schema has the declared types, and calls are held to them", () => {
   class Node {
     static fieldTypes = { "next?": Node };

@@ -59,6 +59,11 @@ pub struct Method {
     /// The parameters, or `None` if they are undeclared and any arguments are accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Vec<Parameter>>,
+    /// The type of the object of arguments, if the method has no `params`. The host does not validate calls with this
+    /// type, and only uses it to [check upgrades](crate::timer_values::retyped_parameters).
+    #[serde(default, deserialize_with = "types::note")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_params: Option<Type>,
     #[serde(default)]
     pub result: Type,
     /// The method changes nothing before it refuses or waits, so that nothing has to be undone.

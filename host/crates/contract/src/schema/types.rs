@@ -81,7 +81,9 @@ pub struct Type {
 }
 
 /// Deserializes a member leniently. Earlier releases ignore it, so a plugin with another form must still load.
-fn note<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
+pub(super) fn note<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
     Ok(serde_json::from_value(Value::deserialize(from)?).ok())
 }
 

@@ -163,16 +163,77 @@ fn a_plugin_needs_the_contract_only_if_it_asks() {
     assert!(!is_needed(&schema));
 }
 
+/// Returns the path that prevents a change of the parameter `a` from the first type to the second.
+fn retyped(shapes: [&Value; 2]) -> Option<String> {
+    let [old, new] = shapes.map(|shape| {
+        let mut schema = Schema::clone(&schema(shape));
+        schema.timers_by_value = true;
+        schema
+    });
+    retyped_parameters(&old, &new).remove("ring")
+}
+
 #[test]
-fn text_and_bytes_are_compared_across_containers_with_the_same_json() {
-    let retyped = |shapes: [&Value; 2]| {
-        let [old, new] = shapes.map(|shape| {
-            let mut schema = Schema::clone(&schema(shape));
-            schema.timers_by_value = true;
-            schema
+fn a_value_without_a_type_counts_as_text() {
+    let (text, bytes) = (json!({"type": "string"}), text_of("base64"));
+    let record = json!({"type": "object", "properties": {"key": bytes}});
+    let list = json!({"type": "array", "items": bytes});
+    for (untyped, typed, path) in [
+        (json!({}), &bytes, "a"),
+        (json!({}), &record, "a.key"),
+        (json!({"type": "object"}), &record, "a.key"),
+        (json!({"type": "array"}), &list, "a[]"),
+    ] {
+        assert_eq!(retyped([&untyped, typed]).as_deref(), Some(path));
+        assert_eq!(retyped([typed, &untyped]).as_deref(), Some(path));
+        assert_eq!(retyped([&untyped, &text]), None);
+        assert_eq!(retyped([&text, &untyped]), None);
+    }
+    let numbers = json!({"type": "array", "format": "octets"});
+    assert_eq!(retyped([&json!({"type": "array"}), &numbers]), None);
+    let wider = json!({"type": "object", "properties": {"key": bytes, "note": {}}});
+    assert_eq!(retyped([&record, &wider]), None);
+    assert_eq!(retyped([&wider, &record]), None);
+}
+
+#[test]
+fn the_keys_of_a_map_are_text_unless_they_have_a_type() {
+    let number = json!({"type": "integer"});
+    let by_text = json!({"type": "object", "additionalProperties": number});
+    let by_bytes =
+        json!({"type": "object", "additionalProperties": number, "x-keys": text_of("base64")});
+    let pairs = json!({"type": "array", "items": {"prefixItems": [{"type": "string"}, number]}});
+    assert_eq!(retyped([&by_text, &by_bytes]).as_deref(), Some("a{}"));
+    assert_eq!(retyped([&by_bytes, &by_text]).as_deref(), Some("a{}"));
+    assert_eq!(retyped([&pairs, &by_bytes]).as_deref(), Some("a[][0]"));
+    assert_eq!(retyped([&pairs, &by_text]), None);
+}
+
+#[test]
+fn a_method_that_accepts_unknown_arguments_is_checked() {
+    let retyped = |members: [&str; 2]| {
+        let [old, new] = members.map(|member| {
+            let method = format!(r#"{{"name": "ring", "kind": "timer", {member}}}"#);
+            let schema = format!(r#"{{"timers_by_value": true, "methods": [{method}]}}"#);
+            Schema::decode(schema.as_bytes()).unwrap()
         });
         retyped_parameters(&old, &new).remove("ring")
     };
+    let (text, bytes) = (json!({"type": "string"}), text_of("base64"));
+    let open = |shape| format!(r#""open_params": {{"properties": {{"a": {shape}}}}}"#);
+    let closed = format!(r#""params": [{{"name": "a", "type": {bytes}}}]"#);
+    for old in [&*open(&text), r#""open_params": {}"#] {
+        assert_eq!(retyped([old, &open(&bytes)]).as_deref(), Some("a"));
+        assert_eq!(retyped([old, &closed]).as_deref(), Some("a"));
+    }
+    // A rebuild with an SDK that adds `open_params` must not count as a change of type.
+    for old in [&*closed, r#""doc": """#, r#""open_params": 1"#] {
+        assert_eq!(retyped([old, &open(&bytes)]), None, "{old}");
+    }
+}
+
+#[test]
+fn text_and_bytes_are_compared_across_containers_with_the_same_json() {
     let (text, bytes) = (json!({"type": "string"}), text_of("base64"));
     let tuple = json!({"type": "array", "prefixItems": [bytes, text]});
     let record = json!({"type": "object", "properties": {"key": bytes, "name": text}});
@@ -220,7 +281,6 @@ fn a_parameter_that_changes_between_text_and_bytes_is_named() {
         [&bytes, &octets],
         [&text, &text_of("uuid")],
         [&text, &either],
-        [&json!({}), &bytes],
     ] {
         assert_eq!(retyped(pair, true), None, "{pair:?}");
     }

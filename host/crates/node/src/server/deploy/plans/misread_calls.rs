@@ -82,8 +82,9 @@ impl Plans {
             let mut found = calls.filter_map(|call| retyped.get_key_value(str::from_utf8(method_of(&call)).ok()?));
             let (method, path) = found.next()?;
             Some(format!(
-                "`{path:.80}` changes between text and bytes, so a pending call to `{method}` would be misread: add \
-                 another method instead, or upgrade after such timers and callbacks have run"
+                "`{path:.80}` changes between text and bytes (an untyped value counts as text), so a pending call \
+                 to `{method}` would be misread: add another method instead, or upgrade after such timers and \
+                 callbacks have run"
             ))
         })
         .await
