@@ -13,6 +13,9 @@ const found = [];
 /** @type {Map<Function, Record<string, Accessor>>} */
 const revealed = new Map();
 
+/** Returns the accessors of a class's own private fields, if the class is instrumented. @param {Function} Class */
+export const privateAccessorsOf = (Class) => revealed.get(Class);
+
 /** @type {WeakMap<object, string>} The names of top-level objects such as `const Job = { id: Integer }`. */
 export const titles = new WeakMap();
 

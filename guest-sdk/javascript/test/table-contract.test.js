@@ -156,8 +156,20 @@ test("a large typed array counts as a copy only if its contents change", () => {
   assert.deepEqual(restoredWith("table[65535] = value", 3, declaration).inputs, ["t"]);
 });
 
+test("the private fields of an instrumented class without a layout are inspected", () => {
+  const declaration = `var money = new class {
+  static { coracleBuild.reveal(this, { "#cents": { get: (object) => object.#cents } }); }
+  #cents = 0;
+  set(cents) { this.#cents = cents; }
+}();`;
+  assert.deepEqual(restoredWith("value", 3, declaration).inputs, [".copies"]);
+  assert.deepEqual(restoredWith("money.set(value)", 3, declaration).inputs, ["t"]);
+});
+
 test("a variable that cannot be inspected counts as a copy", () => {
   for (const declaration of [
+    "var large = new Uint8Array(2 ** 21);",
+    "var halves = [new Uint8Array(600_000), new ArrayBuffer(600_000)];",
     "var weak = new WeakMap();",
     "var Fees = class {\n  static #fee;\n};",
     "var fees = new class {\n  #fee = 0;\n}();",

@@ -2,12 +2,15 @@
 
 import { isPlain } from "../bare.js";
 import { CONTENTS } from "../bases.js";
-import { authorsVariables } from "../classes.js";
+import { authorsVariables, privateAccessorsOf } from "../classes.js";
 
 /** @import { Root } from "../classes.js" */
 
 /** Variables with more values than this count as changed. */
 const MAX_VALUES = 200_000;
+
+/** Buffers with more bytes in total count as changed, because comparing them would delay each step of a conversion. */
+const MAX_BUFFER_BYTES = 2 ** 20;
 
 /** The number of bytes of a buffer that count as one value. */
 const CHUNK_BYTES = 64;
@@ -32,10 +35,14 @@ const isOpaque = (value) =>
   value instanceof WeakSet ||
   (typeof value === "function" && STATIC_PRIVATE.test(Function.prototype.toString.call(value)));
 
-/** @type {(Class: unknown) => boolean} Includes inherited fields. */
-const hasPrivateFields = (Class) =>
-  typeof Class === "function" &&
-  (PRIVATE.test(Function.prototype.toString.call(Class)) || hasPrivateFields(Object.getPrototypeOf(Class)));
+/** @type {(object: object, Class: unknown) => unknown[]} Includes inherited fields. An unreadable field is opaque. */
+function privateValuesOf(object, Class) {
+  if (typeof Class !== "function") return [];
+  const accessors = privateAccessorsOf(Class);
+  if (!accessors && PRIVATE.test(Function.prototype.toString.call(Class))) return [Symbol()];
+  const own = Object.values(accessors ?? {}).map(({ get }) => get(object));
+  return [...own, ...privateValuesOf(object, Object.getPrototypeOf(Class))];
+}
 
 /** Yields strings, because they are compared by value. @param {Uint8Array} bytes */
 function* chunksOf(bytes) {
@@ -61,17 +68,17 @@ function propertiesOf(value, { classes }) {
   const layout = classes.layouts.get(prototype);
   const isInstance = prototype !== null && !isPlain(value) && Object.hasOwn(prototype, "constructor");
   const isFunction = typeof value === "function";
+  let privates = [...(layout?.privates ?? [])].filter(([name]) => name !== CONTENTS).map(([, { get }]) => get(value));
   if (isInstance && !layout && !isFunction && !Array.isArray(value)) {
     const Class = storedValue(prototype, "constructor");
     // Anonymous classes, constructor functions and classes with custom save functions have no layout.
     const isAuthors = typeof Class === "function" && (classes.names.has(Class) || storedValue(Class, "name") === "");
     if (!isAuthors || ArrayBuffer.isView(value)) return [];
-    if (hasPrivateFields(Class)) return [Symbol()];
+    privates = privateValuesOf(value, Class);
   }
   const keys = isFunction ? Object.keys(value) : Reflect.ownKeys(value);
   if (Array.isArray(value)) keys.splice(0, keys.indexOf("length"));
-  const privates = [...(layout?.privates ?? [])].filter(([name]) => name !== CONTENTS);
-  return [...keys.flatMap((key) => [key, storedValue(value, key)]), ...privates.map(([, { get }]) => get(value))];
+  return [...keys.flatMap((key) => [key, storedValue(value, key)]), ...privates];
 }
 
 /** Omits empty values, and the machine, whose reads are tracked through any reference. @param {Root} root */
@@ -81,10 +88,13 @@ export function variablesOf(root) {
   const globals = Reflect.ownKeys(globalThis).map((key) => storedValue(globalThis, key));
   const values = [...authorsVariables.flatMap((read) => read()), ...globals].filter(matters);
   const seen = new Set();
+  let bufferBytes = 0;
   for (let at = 0; at < values.length && values.length <= MAX_VALUES; at++) {
     const value = values[at];
     if (Object(value) !== value || seen.has(value)) continue;
     seen.add(value);
+    if (value instanceof ArrayBuffer || ArrayBuffer.isView(value)) bufferBytes += value.byteLength;
+    if (bufferBytes > MAX_BUFFER_BYTES) return [Symbol()];
     for (const part of contentsOf(value)) if (matters(part) && values.push(part) > MAX_VALUES) return values;
     for (const part of propertiesOf(value, root)) if (matters(part)) values.push(part);
   }
