@@ -22,7 +22,7 @@ import { Integer, typeOf } from "./types.js";
  * @property {(args: unknown) => unknown} code
  * @property {(text: string) => unknown} read Parses the arguments, or throws a Misfit.
  * @property {{ name: string, type: Described, optional?: true }[]} [params] Undefined if the host cannot check them.
- * @property {Described} [openParams] The type of the arguments in place of `params`, which the host compares in an upgrade.
+ * @property {Described} [openParams] The type of the arguments if `params` is undefined. Upgrades compare this type.
  * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback]
  *   Validates the arguments other than `answer`, for a timer method that receives answers.
  * @property {(args: unknown) => string | undefined} writePlain The canonical JSON of valid, primitive arguments.
