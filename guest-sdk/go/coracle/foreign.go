@@ -16,8 +16,12 @@ const durationMark = '\t'
 
 var durationType = reflect.TypeFor[time.Duration]()
 
+// callerOfMethod is [Caller] in a machine with methods. A direct call would make every machine with a single Apply
+// import the caller interface, which requires a cluster feature and adds the caller's name to each log entry.
+var callerOfMethod func() string
+
 func (w *writer) markDuration() {
-	if w.use == forMessage || w.use == forResult && strings.HasPrefix(Caller(), "fsm:") {
+	if w.use == forMessage || w.use == forResult && strings.HasPrefix(callerOfMethod(), "fsm:") {
 		w.out = append(w.out, durationMark)
 	}
 }

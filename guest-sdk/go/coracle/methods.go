@@ -33,6 +33,7 @@ func Serve[S any](machine *S, declarations ...Declaration) {
 	}
 	s.findTables(unsafe.Pointer(machine))
 	state, dispatch, served = machine, s, s
+	callerOfMethod = Caller
 }
 
 // A Declaration is an argument of [Serve], created by [Command], [Query], [Timer], [Event] or [DropTable].
