@@ -310,7 +310,8 @@ impl<'a> ScriptRunner<'a> {
         let at = self.machine().now();
         match self.machines[self.on].subject.snapshot(&at) {
             Ok(state) => {
-                let answer = Ending::Ok(state.bytes.clone().into()).into();
+                let compared = compared_state(&state.bytes, step.expected.as_ref());
+                let answer = Ending::Ok(compared.to_vec().into()).into();
                 self.expect(step, &answer, snapshot_call(step.line));
                 Ok(Some(state))
             }
@@ -420,6 +421,21 @@ fn compare_effects(mark: char, expected: &[Expected], answer: &Answer, call: Cal
 pub(super) fn of_timer(answer: &Answer, call: Call) -> Option<Flaw> {
     let (flaw, call) = (answer.timer_flaw.clone()?, Some(call));
     Some(Flaw { call, ..*flaw })
+}
+
+/// Removes the whitespace in which SDKs record the types of a state (docs/reference/state-form.md), unless the
+/// expectation also ends in whitespace.
+fn compared_state<'a>(state: &'a [u8], expected: Option<&Expected>) -> &'a [u8] {
+    let is_record = |byte: &u8| b" \t\r".contains(byte);
+    if expected.is_some_and(|expected| expected.text.last().is_some_and(is_record)) {
+        return state;
+    }
+    let length = state
+        .iter()
+        .rev()
+        .take_while(|byte| is_record(byte))
+        .count();
+    &state[..state.len() - length]
 }
 
 fn snapshot_call(line: usize) -> Call {
