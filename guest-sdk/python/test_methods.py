@@ -1,5 +1,6 @@
 """Machines with methods, called with frames as the host calls them."""
 
+import gc
 import json
 import struct
 import sys
@@ -220,6 +221,16 @@ class Calls(unittest.TestCase):
         self.host.apply('add {"n":-1}')
         with self.assertRaisesRegex(Refused, "^\x02not yet: more$"):
             self.host.query("total")
+
+    def test_a_refused_query_leaves_no_cyclic_garbage(self):
+        self.host.apply('add {"n":-1}')
+        self.enterContext(patch("coracle.plugin.Err", LookupError))
+        self.addCleanup(gc.enable)
+        gc.disable()
+        for request in b"total", b"unknown", b"total {":
+            gc.collect()
+            self.assertRaises(LookupError, self.host.plugin.query, request)
+            self.assertEqual(gc.collect(), 0, request)
 
     def test_timers_have_one_spelling(self):
         ring = r'ring {"amounts":{"a":0.5,"z":2},"text":"é\n"}'

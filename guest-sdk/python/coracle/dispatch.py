@@ -10,7 +10,7 @@ from . import host
 from .host import running
 from .messages import result_json
 from .methods import HEAD, LENGTH, Wait
-from .plugin import Plugin, Refused, TableRefused, refusing, text_of
+from .plugin import Plugin, Refused, TableRefused, refusal_for_host, refusing, text_of
 from .schema import CONVERT, schema_of
 from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
 from .typecheck import check_output
@@ -112,8 +112,11 @@ class Dispatcher(Plugin):
         # Decorating this method with `refusing` would add a slow variadic call to every query.
         try:
             return self.answer(self.state, request)
-        except Exception as error:  # noqa: BLE001
-            report_to_host(error)
+        except Refused as refusal:
+            # Raising the refusal again from another function would create a reference cycle that keeps its text.
+            raise refusal_for_host(refusal) from None
+        except Exception as bug:  # noqa: BLE001
+            report_bug(bug)
 
     def answer(self, state: Any, request: bytes) -> bytes:
         name, _, data = request.partition(b" ")
@@ -160,9 +163,9 @@ class Dispatcher(Plugin):
                 logging.getLogger(__package__).warning("%s: %s", method.name, str(wrong))
 
 
-@refusing(Refused)
-def report_to_host(error: Exception) -> NoReturn:
-    raise error
+@refusing()
+def report_bug(bug: Exception) -> NoReturn:
+    raise bug
 
 
 def conversion_outcome(database: "Database", request: bytes) -> list[bytes]:

@@ -43,6 +43,10 @@ def text_of(error: Exception) -> bytes:
     return str(error).encode(errors="backslashreplace")
 
 
+def refusal_for_host(error: Exception) -> Exception:
+    return Err(text_of(error))
+
+
 def refusing(*errors: type[Exception]) -> Callable[[F], F]:
     """Has the host told of these errors. All others are bugs, which end the call."""
 
@@ -51,7 +55,7 @@ def refusing(*errors: type[Exception]) -> Callable[[F], F]:
             try:
                 return method(*arguments)
             except errors as error:
-                raise Err(text_of(error)) from None
+                raise refusal_for_host(error) from None
             except Exception as bug:
                 if Err is None:
                     raise
