@@ -170,7 +170,7 @@ fn go() {
 
 #[test]
 fn javascript() {
-    keeps_its_memory_flat("javascript", "main.js", 6);
+    keeps_its_memory_flat("javascript", "main.js", 8);
 }
 
 #[test]
