@@ -2,8 +2,8 @@
 //!
 //! This crate embeds the SDKs in `guest-sdk/` and the plugin contract, so neither has to be downloaded.
 
+mod binding_leaks;
 mod bodies;
-mod byte_lists;
 mod clients;
 mod component;
 mod error;

@@ -9,7 +9,7 @@ use crate::languages::{files, templates};
 use crate::project::write;
 use crate::reproducible::python_inputs::Recorder;
 use crate::tool::{Tool, release};
-use crate::{BuildError, Language, byte_lists, interpreter};
+use crate::{BuildError, Language, binding_leaks, interpreter};
 
 static COMPONENTIZE: Tool = Tool {
     name: "componentize-py",
@@ -161,7 +161,7 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     // A closed stderr must not fail the build.
     let _ = std::io::stderr().write_all(diagnostics.as_bytes());
     match ran.status.success() {
-        true => byte_lists::patch_component(finished(&output)?, &version)
+        true => binding_leaks::patch_component(finished(&output)?, &version)
             .and_then(|component| interpreter::patch_component(component, &version))
             .map_err(|error| BuildError::Component(error.to_string()))
             .and_then(|component| recorder.append_digest(component, &[&version, &contract])),

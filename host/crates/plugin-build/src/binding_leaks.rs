@@ -1,11 +1,14 @@
-//! Patches a memory leak in the bindings of `componentize-py`.
+//! Patches two memory leaks in the bindings of `componentize-py`.
 //!
 //! The bindings copy every `bytes` object that Python passes to the host, as an argument or as a result, and never free
 //! the copy. Without the patch, every row, key, log line, snapshot and reply stays in the guest's memory.
+//!
+//! The bindings also allocate memory for an empty string from the host, but free only strings that have a length. A
+//! page of a table scan often contains an empty string.
 
 use std::collections::BTreeMap;
 
-use wasm_encoder::MemArg;
+use wasm_encoder::{BlockType, MemArg};
 
 use crate::bodies::{FunctionPatch, Indexes, code, patch_functions};
 use crate::interpreter::SUPPORTED_VERSIONS;
@@ -14,12 +17,15 @@ use crate::module::with_modules;
 /// `(call, type, address_out) -> length` makes the copy. For other lists than `bytes`, the address is null.
 const COPY: &str = "wit_dylib_pop_list";
 
+/// `(call, address, length)` turns a string from the host into a Python object, and frees the string unless it is empty.
+const RECEIVE: &str = "wit_dylib_push_string";
+
 /// `(call, address, size, alignment, is_deferred)` frees memory, and accepts a null address. Deferred memory is freed
 /// when the host function has returned, or when the host has read the result of the export.
 const FREE: &str = "wit_dylib_dealloc_bytes";
 
 /// Patches the component if `version`, the output of `componentize-py --version`, names a known release.
-/// All known releases have the leak. In a release without the leak, the patch would free each copy twice.
+/// All known releases have the leaks. In a release without them, the patches would free memory twice.
 pub(crate) fn patch_component(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
     match version
         .split(' ')
@@ -36,7 +42,10 @@ fn patch_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
     let (Some(&copy), Some(&free)) = (exports.get(COPY), exports.get(FREE)) else {
         return Ok(module.to_vec());
     };
-    let functions = BTreeMap::from([(copy, deferred_free(free))]);
+    let mut functions = BTreeMap::from([(copy, deferred_free(free))]);
+    if let Some(&receive) = exports.get(RECEIVE) {
+        functions.insert(receive, free_if_empty(free));
+    }
     patch_functions(module, &indexes, &functions, false)
 }
 
@@ -61,6 +70,21 @@ fn deferred_free(free: u32) -> FunctionPatch {
             sink.local_get(length);
         }),
         has_result: true,
+    }
+}
+
+/// Builds the patch that makes [`RECEIVE`] pass an empty string to [`FREE`]. Nothing reads the address afterwards.
+fn free_if_empty(free: u32) -> FunctionPatch {
+    let (call, address, length) = (0, 1, 2);
+    let (alignment, is_deferred) = (1, 0);
+    FunctionPatch {
+        before: code(|sink| {
+            sink.local_get(length).i32_eqz().if_(BlockType::Empty);
+            sink.local_get(call).local_get(address).local_get(length);
+            sink.i32_const(alignment).i32_const(is_deferred).call(free);
+            sink.end();
+        }),
+        ..FunctionPatch::default()
     }
 }
 
