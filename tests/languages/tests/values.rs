@@ -26,7 +26,7 @@ fn matrix() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("values")
 }
 
-fn built(language: &str, files: [(&str, &str); 2]) -> Option<Project> {
+fn project(language: &str, files: [(&str, &str); 2]) -> Option<Project> {
     let project = Project::new("values", language, "counter")?;
     for (from, to) in files {
         let to = project.folder().join(to);
@@ -40,20 +40,36 @@ fn built(language: &str, files: [(&str, &str); 2]) -> Option<Project> {
         );
         project.edit("Cargo.toml", "[dependencies]\n", crates);
     }
+    Some(project)
+}
+
+/// Builds the Rust machine with `Vec<u8>` instead of its `ByteBuf`, which has no type in the schema and therefore
+/// prevents a change of language while a timer is pending.
+fn rust_with_typed_bytes() -> Option<Project> {
+    let (language, files) = SOURCES[0];
+    let project = project(language, files)?;
+    project.edit("src/lib.rs", "serde_bytes::ByteBuf", "Vec<u8>");
     succeed(project.coracle(&["build"]));
     Some(project)
 }
 
 #[test]
 fn a_value_means_the_same_on_every_path() {
+    let Some(typed_bytes) = rust_with_typed_bytes() else {
+        return;
+    };
     let projects = SOURCES
         .into_iter()
-        .map(|(language, files)| Some((language, built(language, files)?)));
+        .map(|(language, files)| Some((language, project(language, files)?)));
     let Some(projects) = projects.collect::<Option<Vec<_>>>() else {
         return;
     };
+    for (_, project) in &projects {
+        succeed(project.coracle(&["build"]));
+    }
     let cluster = Cluster::start(1);
     let folders = tempfile::tempdir().expect("a temporary folder");
+    symlink(typed_bytes.folder(), folders.path().join("rust-typed")).expect("a link");
     for (language, project) in &projects {
         symlink(project.folder(), folders.path().join(language)).expect("a link");
         let plugin = project.component().display().to_string();
