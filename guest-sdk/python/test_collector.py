@@ -42,6 +42,20 @@ class Collecting(unittest.TestCase):
         self.entry()
         self.assertIsNone(old())
 
+    def test_a_query_collects_the_cycles_of_earlier_queries_once_the_heap_has_grown(self):
+        self.addCleanup(gc.enable)
+        gc.disable()
+        old = self.old_garbage()
+        for _ in range(2):
+            young = weakref.ref(Ring())
+            self.blocks += MIN_GROWTH
+            self.collector.before_query()
+            self.assertIsNotNone(young())
+            self.blocks += 1
+            self.collector.before_query()
+            self.assertIsNone(young())
+        self.assertIsNotNone(old())
+
     def test_a_start_does_not_walk_what_the_build_has_frozen(self):
         old, young = self.old_garbage(), weakref.ref(Ring())
         self.collector.collect(walks_frozen=False)

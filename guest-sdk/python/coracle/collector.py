@@ -41,6 +41,8 @@ class Collector:
         self.growth = 1
         # The heap size after the last full collection.
         self.walked = 0
+        # The heap size after the last collection of any kind.
+        self.collected = 0
         # The log index after which a collection is attempted, and the number of entries that the attempt spans.
         self.planned: int | None = None
         self.entries = 1
@@ -53,7 +55,7 @@ class Collector:
             gc.unfreeze()
         gc.collect()
         gc.freeze()
-        self.least = self.walked = self.blocks()
+        self.least = self.walked = self.collected = self.blocks()
         self.growth = 1
         self.planned, self.tries, self.failures = None, 0, 0
 
@@ -61,13 +63,19 @@ class Collector:
         """Collects the objects that the call has allocated, and schedules or runs a full collection if one is due."""
         gc.collect(0)
         gc.freeze()
-        used = self.blocks()
+        used = self.collected = self.blocks()
         if self.planned is not None:
             self.attempt(self.planned, used, MAX_OBJECTS * min(count, PAID_COMMANDS))
         elif used < self.least:
             self.least = used
         elif used - self.least > max(self.least * self.growth // EIGHTHS, MIN_GROWTH):
             self.planned = self.index()
+
+    def before_query(self) -> None:
+        """Collects the garbage of earlier queries. Python's collector counts objects, and so overlooks large ones."""
+        if self.blocks() - self.collected > MIN_GROWTH:
+            gc.collect()
+            self.collected = self.blocks()
 
     def attempt(self, planned: int, used: int, objects: int) -> None:
         """Runs a planned collection, but only directly after the entry that planned it.

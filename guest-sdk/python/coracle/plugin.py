@@ -116,6 +116,8 @@ class Plugin:
 
     @refusing(Refused)
     def query(self, request: bytes) -> bytes:
+        if self.collector:
+            self.collector.before_query()
         return self.on_query(self.state, request)
 
     @refusing(Refused, ValueError)
