@@ -135,6 +135,9 @@ impl GroupInvariants {
                     mode,
                     waiter,
                 } if *group == id => self.fresh_reads.told(at, *waiter, *mode),
+                Event::Persisted { group, id: write } if *group == id => {
+                    shadow.hosting.take_if(|hosting| hosting == write);
+                }
                 _ => {}
             }
             let Event::Received(envelopes) = event else {
@@ -142,7 +145,7 @@ impl GroupInvariants {
             };
             for envelope in envelopes.iter().filter(|envelope| envelope.group == id) {
                 self.answers.heard(envelope);
-                if !log.hosted || envelope.to.born != log.born {
+                if !log.hosted || shadow.hosting.is_some() || envelope.to.born != log.born {
                     continue;
                 }
                 self.stickiness.heard(envelope, log);

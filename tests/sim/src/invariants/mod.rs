@@ -268,6 +268,9 @@ impl Invariants {
         };
         let before = shadow.asked.hard_state.term;
         shadow.asked(&write.kind);
+        if let WriteKind::Host { .. } = write.kind {
+            shadow.hosting = write.id;
+        }
         if write.kind == WriteKind::Remove {
             group.removing.insert(at);
         } else {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use coracle_driver::{Floor, WriteKind};
-use coracle_proto::{Configuration, Entry, EntryKind, HardState, Index, LogId, Term};
+use coracle_proto::{Configuration, Entry, EntryKind, HardState, Index, LogId, PersistId, Term};
 
 /// The log of one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,6 +38,9 @@ pub(super) struct Shadow {
     /// The configurations written in this turn, including overwritten ones. In one turn, a leader can commit under a
     /// new configuration and then accept its successor's entries.
     pub(super) fleeting: Vec<Configuration>,
+    /// The write that hosts a new replica, until the node learns that the write is durable. The node drops the group's
+    /// messages until then.
+    pub(super) hosting: Option<PersistId>,
 }
 
 impl Shadow {
@@ -69,6 +72,7 @@ impl Shadow {
     pub(super) fn crashed(&mut self, uncertain: Vec<WriteKind>) {
         uncertain.iter().for_each(|kind| self.note_removal(kind));
         self.uncertain = uncertain;
+        self.hosting = None;
     }
 
     fn note_removal(&mut self, kind: &WriteKind) {
