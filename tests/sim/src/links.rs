@@ -293,6 +293,32 @@ mod tests {
     }
 
     #[test]
+    fn the_end_of_a_removed_link_does_not_follow_the_restore_that_brings_it_back() {
+        const GO: Step = Step::Round(Luck::Fine);
+        let mut world = World::new(Random::new(0), true, false).unwrap();
+        world
+            .take_all(&[Step::Save(0), Step::Save(1), Step::Save(2)])
+            .unwrap();
+        let cut = world.saved.clone();
+        // The receiver's relay proposes the `End`, which stalls.
+        world
+            .take_all(&[Step::Unlink(0), Step::Learn(1, 0), Step::Round(Luck::Late)])
+            .unwrap();
+        world.saved = cut;
+        world.take(Step::Restore).unwrap();
+        while !world.restores.has_committed || world.restores.is_uncommitted[1] {
+            world.take(Step::Round(Luck::Fine)).unwrap();
+        }
+
+        world
+            .take_all(&[Step::Stray(0), Step::Stray(0), Step::Stray(0), GO])
+            .unwrap();
+
+        assert!(world.counts.contains_key("outdated ends refused"));
+        world.calm_down().unwrap();
+    }
+
+    #[test]
     fn a_seed_is_the_same_run_every_time() {
         assert_eq!(
             run(LINKS_FROM, false).unwrap(),

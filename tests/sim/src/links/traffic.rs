@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use coracle_driver::links::{Action, Attempt, LinkRequest, LinkResponse};
+use coracle_driver::links::{Action, Attempt, LinkEntry, LinkRequest, LinkResponse};
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Answer, NotApplied};
 use coracle_proto::{Index, Instant, Term};
@@ -29,7 +29,7 @@ pub(super) struct Origin {
     term: Term,
     action: Arc<Action>,
     /// For an `Accept` that has stalled between the check of its generation and its proposal: the receiver's last
-    /// index at the check.
+    /// index at the check. For an `End`: the index of the view on which the relay decided.
     checked_at: Option<Index>,
 }
 
@@ -70,12 +70,19 @@ impl World {
             if self.restores.is_uncommitted[fsm] && matches!(action, Action::Request { .. }) {
                 continue;
             }
+            let is_end = matches!(
+                action,
+                Action::Propose {
+                    entry: LinkEntry::End { .. },
+                    ..
+                }
+            );
             let origin = Origin {
                 fsm,
                 node,
                 term: *term,
                 action: action.into(),
-                checked_at: None,
+                checked_at: is_end.then(|| view.position().index),
             };
             self.traffic.flights.push((origin, Flight::Out));
         }
@@ -156,6 +163,14 @@ impl World {
 
     fn arrive(&mut self, origin: Origin) -> Check {
         match &*Arc::clone(&origin.action) {
+            Action::Propose { .. }
+                if origin
+                    .checked_at
+                    .is_some_and(|index| self.fsms[origin.fsm].has_operation_after(index)) =>
+            {
+                self.count("outdated ends refused");
+                self.traffic.reply(origin, None);
+            }
             Action::Propose { entry, .. } if self.fsms[origin.fsm].leader == origin.node => {
                 let proposed = &mut self.fsms[origin.fsm].proposed;
                 proposed.push(Proposed::Host(Body::Link(entry.clone()), Some(origin)));

@@ -106,8 +106,9 @@ fn a_bank_over_links_keeps_every_invariant() {
     let run = |seed| {
         links::run(seed, false).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     };
-    // In the additional seed, an `Accept` from before a restore reaches the restored receiver.
-    let seeds = (LINKS_FROM..LINKS_FROM + WITH_LINKS).chain([LINKS_FROM + 406]);
+    // In the additional seeds, an `Accept` and an `End` from before a restore reach the restored receiver.
+    let seeds = (LINKS_FROM..LINKS_FROM + WITH_LINKS)
+        .chain([LINKS_FROM + 406, LINKS_FROM + 1_486_871_406_108_184]);
     let seen = BTreeSet::from_iter(seeds.flat_map(|seed| run(seed).counts.into_keys()));
     for what in [
         "actions late or doubled",

@@ -55,6 +55,14 @@ pub struct LinkView {
 }
 
 impl LinkView {
+    /// Returns the position of the last applied entry.
+    pub fn position(&self) -> LogId {
+        LogId {
+            term: self.links.term(),
+            index: self.index,
+        }
+    }
+
     /// The bytes by which the pending answers of all links exceed the sizes of their queues.
     pub(super) fn answer_overflow(&self) -> u64 {
         let overflows = self.answers.iter().map(|(link, answers)| {

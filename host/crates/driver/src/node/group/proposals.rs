@@ -247,6 +247,8 @@ impl Proposals {
             Body::Rewind => self.last_operation,
             // A restore renews its links' generations, so the caller's check of the generation may be outdated.
             Body::Link(LinkEntry::Accept(_)) => self.last_operation,
+            // A restore may bring back the link, whose outcomes the restored sender needs to resume.
+            Body::Link(LinkEntry::End { .. }) => self.last_operation,
             _ => self.last_abort,
         };
 

@@ -77,6 +77,17 @@ fn a_link_handshake_never_follows_a_restore_that_it_has_not_seen() {
     })));
 }
 
+#[test]
+fn the_end_of_a_link_never_follows_a_restore_that_it_has_not_seen() {
+    assert_conflicts_with_operations(&Body::Link(LinkEntry::End {
+        sender: Sender {
+            fsm: "bank".into(),
+            link: "out".into(),
+        },
+        generation: 1,
+    }));
+}
+
 fn assert_conflicts_with_operations(entry: &Body) {
     let operation = |action| Event::ProposeHost {
         group: GROUP,

@@ -98,21 +98,20 @@ impl RelayExecutor {
         self.inbox.push(Event::HooksStarted(group));
     }
 
-    /// Performs one action. `routes` must be those that the outbox relay was polled with. `draining` cancels unsent
-    /// hook requests.
+    /// Performs one action. `routes` and `seen` must be the routes and the position of the view that the outbox relay
+    /// was polled with. `draining` cancels unsent hook requests.
     pub(super) async fn perform(
         self: Arc<Self>,
         group: GroupId,
         routes: Arc<Routes>,
+        seen: LogId,
         action: Action,
         mut draining: watch::Receiver<bool>,
     ) -> Completion {
         let deadline = Instant::now() + ENTRY_TIMEOUT;
         match action {
             Action::Propose { ticket, entry } => {
-                let proposed = self
-                    .propose_here(request::ProposeLink { group, entry }, deadline)
-                    .await;
+                let proposed = self.propose_for_relay(group, entry, seen, deadline).await;
                 Completion::Proposed(
                     ticket,
                     proposed
@@ -200,6 +199,26 @@ impl RelayExecutor {
         self.router.record(command, deadline).await?;
         info!(target: LOG_TARGET, %group, link, "the interrupted removal of a link is finished");
         Ok(())
+    }
+
+    /// Proposes an entry on which the outbox relay decided when the entry `seen` was the last applied one.
+    async fn propose_for_relay(
+        &self,
+        group: GroupId,
+        entry: LinkEntry,
+        seen: LogId,
+        deadline: Instant,
+    ) -> Result<AppliedEntry, Failure> {
+        if !matches!(entry, LinkEntry::End { .. }) {
+            return self
+                .propose_here(request::ProposeLink { group, entry }, deadline)
+                .await;
+        }
+        // An `End` that followed a restore would delete the outcomes of the restored link.
+        self.check_running(group)?;
+        self.replicas
+            .revision_entry(group, Body::Link(entry), seen, deadline)
+            .await
     }
 
     /// Proposes a link entry. This node must lead the group.

@@ -281,6 +281,7 @@ impl Poller {
             self.actions.spawn(executor.perform(
                 self.group,
                 routes,
+                view.position(),
                 action,
                 self.shared.draining.subscribe(),
             ));
