@@ -40,7 +40,7 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
-use coracle_proto::{Index, NodeId};
+use coracle_proto::{Entry, EntryKind, Index, NodeId};
 
 pub use self::error::PayloadError;
 use self::reader::Reader;
@@ -586,6 +586,11 @@ fn put_founders(out: &mut Vec<u8>, founders: &[NodeId]) {
 /// The time stamped into a payload, without decoding the rest.
 pub fn time_of(payload: &[u8]) -> Result<u64, PayloadError> {
     Reader::new(payload).head().map(|(_, time, _)| time)
+}
+
+/// Returns the earlier index that `entry` skips, if it is a `Skip` entry.
+pub(crate) fn skipped_by(entry: &Entry) -> Option<Index> {
+    skips(&entry.payload).filter(|index| entry.kind == EntryKind::Normal && *index < entry.index)
 }
 
 /// Returns the index that a `Skip` payload skips. Other kinds are not decoded.

@@ -43,10 +43,17 @@ impl World {
                 self.count("workers without snapshot");
                 let snapshot = self.fetch_snapshot(node, group, at_least, &from);
                 let fetched = snapshot.is_some();
-                if let Some(snapshot) = snapshot {
+                if let Some((snapshot, last_skipped)) = snapshot {
                     self.count("snapshots fetched");
                     from.iter().for_each(|peer| self.may_give(*peer, group));
-                    self.tell(node, Event::SnapshotFetched { group, snapshot });
+                    self.tell(
+                        node,
+                        Event::SnapshotFetched {
+                            group,
+                            snapshot,
+                            last_skipped,
+                        },
+                    );
                 }
                 fetched
             }
@@ -82,14 +89,15 @@ impl World {
         (known || self.random.chance(500)) && self.bring_image(node, image)
     }
 
-    /// Fetches a peer's newest snapshot, if it is at least as recent as the missing one.
+    /// Fetches a peer's newest snapshot, if it is at least as recent as the missing one. Also returns the last entry
+    /// that the snapshot skips.
     fn fetch_snapshot(
         &self,
         node: NodeId,
         group: GroupId,
         at_least: u64,
         from: &[NodeId],
-    ) -> Option<SnapshotRef> {
+    ) -> Option<(SnapshotRef, Index)> {
         let here = &self.processes.get(&node)?.running.as_ref()?.snapshots;
         let peers = from.iter().filter_map(|peer| self.processes.get(peer));
         let mut running = peers.filter_map(|peer| peer.running.as_ref());
@@ -110,7 +118,7 @@ fn copy(
     here: &SnapshotFiles,
     group: GroupId,
     wanted: RangeInclusive<Index>,
-) -> Option<SnapshotRef> {
+) -> Option<(SnapshotRef, Index)> {
     let (last, digest) = there.newest(group, *wanted.end()).ok()??;
     if !wanted.contains(&last.index) {
         return None;
@@ -127,10 +135,5 @@ fn copy(
     }
     let (digest, header) = receiver.finish(Some((last, digest))).ok()?;
     let header = SnapshotHeader::decode(&header).ok()?;
-    Some(SnapshotRef {
-        last,
-        configuration: header.configuration,
-        digest,
-        plugin: header.spec.plugin,
-    })
+    Some((header.reference(digest), header.last_skipped()))
 }

@@ -42,7 +42,6 @@ use super::stop::{GuestFailure, StepError, StopReason};
 use super::totals::Totals;
 use super::unloading;
 use super::verdict::Verdict;
-use crate::links::LinkEntry;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
 use crate::rollback::Rollback;
@@ -530,14 +529,7 @@ impl Applier {
                 }
                 Verdict::DONE.into()
             }
-            // The skip itself took effect when this entry committed. Pause the links, because a lost replica may have
-            // applied the skipped entry and sent its messages.
-            Body::Skip { .. } => {
-                if let Some(host_state) = self.replicated.host_state_mut() {
-                    host_state.apply_link(position, environment.time, &LinkEntry::HoldAll);
-                }
-                Verdict::DONE.into()
-            }
+            Body::Skip { index } => self.finish_skip(position, environment.time, *index).into(),
             // `environment` has already moved the time back.
             Body::Rewind => Verdict::DONE.into(),
         };

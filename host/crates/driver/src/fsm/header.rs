@@ -110,6 +110,11 @@ impl SnapshotHeader {
         self.image.as_ref().is_none_or(|image| image.has_state)
     }
 
+    /// Returns the last entry that the snapshot's replica has skipped, or 0.
+    pub fn last_skipped(&self) -> Index {
+        self.skipped
+    }
+
     /// Returns a reference to the file with this header and `digest`.
     pub fn reference(&self, digest: Digest) -> SnapshotRef {
         SnapshotRef {

@@ -14,7 +14,7 @@ use super::entries::{decode, read};
 use super::options::WorkerContext;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
-use crate::payload::{Body, retires, skips};
+use crate::payload::{Body, retires};
 
 /// The result of scanning the log up to the commit index.
 #[derive(Debug)]
@@ -107,11 +107,6 @@ impl Lookahead {
         let last = self.skipped.range(..=index).next_back();
         last.copied().unwrap_or(0)
     }
-}
-
-/// Returns the earlier index that `entry` skips, if it is a `Skip` entry.
-pub(super) fn skipped_by(entry: &Entry) -> Option<Index> {
-    skips(&entry.payload).filter(|index| entry.kind == EntryKind::Normal && *index < entry.index)
 }
 
 /// Returns true if the fsm can continue without this entry, unlike, for example, its creation or retirement.

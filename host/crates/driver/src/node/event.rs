@@ -143,6 +143,8 @@ pub enum Event {
         group: GroupId,
         /// The fetched snapshot.
         snapshot: SnapshotRef,
+        /// See [`SnapshotHeader::last_skipped`](crate::fsm::SnapshotHeader::last_skipped).
+        last_skipped: Index,
     },
     /// A transfer of [`Outbox::snapshots`](super::Outbox::snapshots) ended.
     SnapshotSent {
@@ -238,7 +240,7 @@ pub enum Event {
         entries: Box<ForcedEntries>,
     },
     /// Like `ProposeHost`, but refused if another term or the abort of a schema change has followed `seen` in the log.
-    /// A rewind and a link's `Accept` conflict with the entries of operations instead of aborts.
+    /// A rewind and a link's `Accept` or `End` conflict with the entries of operations instead of aborts.
     ProposeRevision {
         group: GroupId,
         entry: Body,

@@ -484,6 +484,7 @@ impl Group {
     fn on_appended(&mut self, turn: &mut Turn<'_>, entries: &[Entry]) {
         for entry in entries {
             self.proposals.on_appended(&self.replica, entry);
+            self.skips.on_appended(entry, self.snapshots.floor());
             self.replica.indexes.set_last(entry.index);
             self.snapshots
                 .tail

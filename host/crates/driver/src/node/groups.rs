@@ -159,7 +159,11 @@ impl Groups<'_> {
                     turn.out.retain.push((group, Vec::new()));
                 }
             }
-            Event::SnapshotFetched { group, snapshot } => {
+            Event::SnapshotFetched {
+                group,
+                snapshot,
+                last_skipped,
+            } => {
                 let is_hosted = self.with(turn, group, |hosted, turn| {
                     hosted.snapshots.on_fetched(
                         &mut hosted.replica,
@@ -167,6 +171,7 @@ impl Groups<'_> {
                         &mut hosted.proposals,
                         turn,
                         snapshot,
+                        last_skipped,
                     );
                 });
                 if !is_hosted {

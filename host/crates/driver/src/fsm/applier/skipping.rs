@@ -2,16 +2,18 @@
 //!
 //! To *retire* an fsm is to record its removal in its own log, before its replicas are deleted.
 
-use coracle_proto::{EntryKind, Index};
+use coracle_proto::{EntryKind, Index, LogId};
 
 use crate::SnapshotRef;
 use crate::fsm::applier::Applier;
 use crate::fsm::entries::{configuration, decode, read};
-use crate::fsm::lookahead::{Lookahead, skipped_by};
+use crate::fsm::lookahead::Lookahead;
 use crate::fsm::outbox::Outbox;
 use crate::fsm::replicated::Phase;
 use crate::fsm::stop::StopReason;
-use crate::payload::{Body, retires};
+use crate::fsm::verdict::Verdict;
+use crate::links::LinkEntry;
+use crate::payload::{Body, retires, skipped_by};
 
 impl Applier {
     /// Scans the committed entries for `Skip` entries. Returns true if one forced a rebuild.
@@ -48,6 +50,20 @@ impl Applier {
         }
         self.catch_up_from(self.snapshots.newest().cloned(), outbox)?;
         Ok(true)
+    }
+
+    /// Applies the entry at `position` that skips the entry `index`. The skip itself took effect at the commit.
+    pub(super) fn finish_skip(&mut self, position: LogId, time: u64, index: Index) -> Verdict {
+        // Pause the links, because a lost replica may have applied the skipped entry and sent its messages.
+        if let Some(host_state) = self.replicated.host_state_mut() {
+            host_state.apply_link(position, time, &LinkEntry::HoldAll);
+        }
+        // Another replica may have taken the checkpoint between the two entries with the skipped entry's effects. That
+        // replica is halted until it can fetch a newer snapshot.
+        if self.guest.base().is_some_and(|base| base.from >= index) {
+            self.snapshots.make_urgent();
+        }
+        Verdict::DONE
     }
 
     /// Rebuilds the current state from `snapshot`, or from the first entry. `self` is replaced only on success.

@@ -207,6 +207,10 @@ fn a_replica_whose_snapshot_has_the_effect_waits_for_that_of_another() {
     }
     assert!(matches!(passed.status().state, WorkerState::Halted { .. }));
     assert_eq!((passed.status().applied, passed.status().stuck), (4, None));
+    assert!(
+        urgent(&halted),
+        "an idle fsm would take no further checkpoint"
+    );
     let through = passed.append_commands(&[("append a 3", None)]).index;
     passed.worker.push(Task::Apply { through });
     passed.run();

@@ -5,24 +5,31 @@
 //! the entry. The leader's worker resumes once the skip is committed or can no longer be. The others are not told of a
 //! failed skip, and resume after [`HOLD_LEASE`].
 //!
+//! A forced skip ignores unreachable replicas, which may have the entry in a snapshot. A replica cannot undo an entry in
+//! its snapshot, so the other replicas must not fetch that snapshot: none might be left to continue without the entry.
+//!
 //! A *worker* applies one group's committed entries to its state machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coracle_proto::{Index, Instant, LogId};
+use coracle_proto::{Entry, Index, Instant, LogId};
 
 use super::propose::ProposalResult;
 use super::replica::Replica;
 use super::snapshot::Snapshotting;
 use super::{Group, Turn};
-use crate::payload::Body;
+use crate::LogError;
+use crate::payload::{Body, skipped_by};
 use crate::task::{Answer, NotApplied, Task, WaiterId};
 
 /// How long a replica holds for another replica's skip. Far longer than it takes to contact all replicas and commit.
 const HOLD_LEASE: Duration = Duration::from_secs(20);
 
-/// The skips for which the worker holds. Skips are manual, so there are few.
+/// The most bytes to read at once when searching the log for skips.
+const SEARCH_BYTES: usize = 1 << 20;
+
+/// The skips for which the worker holds, and those in the log. Skips are manual, so there are few.
 #[derive(Debug, Default)]
 pub(in crate::node) struct Skips {
     /// The holds that the worker has not acknowledged yet.
@@ -31,6 +38,9 @@ pub(in crate::node) struct Skips {
     proposed: BTreeMap<WaiterId, LogId>,
     /// When the holds for other proposers end.
     leases: BTreeMap<WaiterId, Instant>,
+    /// The target of each `Skip` entry that was appended since startup, by the index of the `Skip` entry. These entries
+    /// may not be readable from the disk yet.
+    appended: BTreeMap<Index, Index>,
 }
 
 /// The replica that proposes the skip for which a worker holds.
@@ -50,6 +60,35 @@ impl Skips {
     pub(super) fn is_in_flight(&self) -> bool {
         let is_requested = self.requested.values().any(|(_, by)| *by == Proposer::This);
         is_requested || !self.proposed.is_empty()
+    }
+
+    /// Records an appended entry, which replaces any at or above its index. The log is compacted up to `floor`.
+    pub(super) fn on_appended(&mut self, entry: &Entry, floor: Index) {
+        self.appended
+            .retain(|at, _| floor < *at && *at < entry.index);
+        if let Some(target) = skipped_by(entry) {
+            self.appended.insert(entry.index, target);
+        }
+    }
+
+    /// Returns true if a snapshot at `last` has the effects of an entry that a later entry of the log skips, or if the
+    /// log cannot be read to tell. `last_skipped` is the last entry that the snapshot omits.
+    pub(super) fn rules_out_snapshot(
+        &self,
+        replica: &Replica,
+        turn: &Turn<'_>,
+        last: Index,
+        last_skipped: Index,
+    ) -> bool {
+        let Ok(inherited) = inherited_targets(replica, turn, last) else {
+            return true;
+        };
+        let appended = self.appended.range(last + 1..).map(|(_, target)| *target);
+        // A skip has no effect after the skip of a later entry, so the first effective skip decides.
+        let mut targets = inherited.into_iter().chain(appended);
+        targets
+            .find(|target| *target > last_skipped)
+            .is_some_and(|target| target <= last)
     }
 
     /// Tells the worker to hold before `index`, and then proposes the skip if `by` is this replica. Neither a halted
@@ -141,6 +180,24 @@ impl Group {
         self.changes
             .answer_once_committed(&self.replica, turn, proposal_result, waiter);
     }
+}
+
+/// Returns the targets of the `Skip` entries that follow `after` in the log from before the last restart.
+fn inherited_targets(
+    replica: &Replica,
+    turn: &Turn<'_>,
+    after: Index,
+) -> Result<Vec<Index>, LogError> {
+    let through = replica.indexes.inherited().min(replica.indexes.last());
+    let (mut from, mut targets) = (after + 1, Vec::new());
+    while from <= through {
+        let entries = turn
+            .log
+            .entries(replica.group, from, through, SEARCH_BYTES)?;
+        targets.extend(entries.iter().filter_map(skipped_by));
+        from += entries.len().max(1) as Index;
+    }
+    Ok(targets)
 }
 
 /// Returns the reason why the worker cannot hold before `index`, if any.

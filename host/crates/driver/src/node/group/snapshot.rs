@@ -191,6 +191,7 @@ impl Snapshotting {
         proposals: &mut Proposals,
         turn: &mut Turn<'_>,
         snapshot: SnapshotRef,
+        last_skipped: Index,
     ) {
         // The snapshot was fetched for an earlier replica of this node. If this one is a witness, it would restart as a
         // full replica whose log has no payloads.
@@ -219,7 +220,9 @@ impl Snapshotting {
         // Reject the snapshot during a skip. It includes the entry being skipped, and this may be the last replica that
         // has not applied that entry.
         let can_install = can_install && !skips.is_in_flight();
-        if !is_same_entry && !can_install {
+        if !is_same_entry && !can_install
+            || skips.rules_out_snapshot(replica, turn, last.index, last_skipped)
+        {
             self.retain_files(replica, turn);
             return;
         }

@@ -366,10 +366,7 @@ fn a_leader_takes_no_snapshot_in_while_its_skip_is_undecided() {
     skip(&mut bench, 1);
 
     let snapshot = snapshot(LogId { term: 1, index: 2 });
-    let out = bench.turn([Event::SnapshotFetched {
-        group: GROUP,
-        snapshot,
-    }]);
+    let out = bench.turn([fetched(snapshot, 0)]);
 
     assert_eq!(out.tasks, []);
 }

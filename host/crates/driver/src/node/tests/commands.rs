@@ -549,14 +549,11 @@ fn a_snapshot_that_was_fetched_is_of_use_once_its_last_entry_is_committed_here()
     let mut bench = Bench::leading();
     bench.config(|config| config.retained_entries = 0);
     let appended = bench.turn([propose(1, b"a")]);
-    let fetched = || Event::SnapshotFetched {
-        group: GROUP,
-        snapshot: snapshot(LogId { term: 1, index: 2 }),
-    };
-    let early = bench.turn([fetched()]);
+    let last = LogId { term: 1, index: 2 };
+    let early = bench.turn([fetched(snapshot(last), 0)]);
     assert_eq!((early.writes, early.tasks), (vec![], vec![]));
     bench.persist(&appended);
-    let out = bench.turn([fetched()]);
+    let out = bench.turn([fetched(snapshot(last), 0)]);
     assert!(matches!(out.writes[0].kind, WriteKind::Compact { .. }));
     assert!(matches!(out.tasks[..], [(GROUP, Task::Install { .. })]));
 }
@@ -581,8 +578,7 @@ fn a_snapshot_that_was_fetched_gives_way_to_a_later_one_on_its_way_to_the_disk()
     for digest in [Digest([8; 32]), lost.digest] {
         let mut snapshot = lost.clone();
         snapshot.digest = digest;
-        let group = GROUP;
-        let out = bench.turn([Event::SnapshotFetched { group, snapshot }]);
+        let out = bench.turn([fetched(snapshot, 0)]);
         assert_eq!((out.writes, out.tasks), (vec![], vec![]));
     }
 
@@ -609,19 +605,13 @@ fn a_snapshot_that_was_fetched_for_an_earlier_replica_is_nothing_to_a_witness() 
         create: None,
     }]);
     bench.persist(&out);
-    let fetched = Event::SnapshotFetched {
-        group: GROUP,
-        snapshot: snapshot(LogId::default()),
-    };
+    let fetched = fetched(snapshot(LogId::default()), 0);
     assert_eq!(bench.turn([fetched]).tasks, []);
 }
 
 #[test]
 fn a_snapshot_that_was_fetched_for_a_removed_replica_goes() {
-    let out = Bench::new(&[1, 2]).turn([Event::SnapshotFetched {
-        group: GROUP,
-        snapshot: snapshot(LogId::default()),
-    }]);
+    let out = Bench::new(&[1, 2]).turn([fetched(snapshot(LogId::default()), 0)]);
     assert_eq!(out.retain, [(GROUP, Vec::new())]);
 }
 

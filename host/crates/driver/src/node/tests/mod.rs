@@ -6,3 +6,4 @@ mod many;
 mod members;
 mod revisions;
 mod rig;
+mod skipped_snapshots;

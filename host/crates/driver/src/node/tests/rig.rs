@@ -116,7 +116,16 @@ pub(super) fn bare_node(config: NodeConfig, seed: u64) -> Node {
 }
 
 pub(super) fn restarted_node(config: NodeConfig, found: &Recovered, seed: u64) -> Node {
-    let log = Arc::new(EmptyLog);
+    node_with_log(config, found, Vec::new(), seed)
+}
+
+pub(super) fn node_with_log(
+    config: NodeConfig,
+    found: &Recovered,
+    log: Vec<Entry>,
+    seed: u64,
+) -> Node {
+    let log = Arc::new(FixedLog(log));
     Node::new(config, found, log, Box::new(Ones), Instant(0), seed)
 }
 
@@ -129,10 +138,11 @@ impl Entropy for Ones {
     }
 }
 
+/// A log that ignores writes, and returns one entry per read.
 #[derive(Debug)]
-struct EmptyLog;
+struct FixedLog(Vec<Entry>);
 
-impl LogReader for EmptyLog {
+impl LogReader for FixedLog {
     fn entries(
         &self,
         group: GroupId,
@@ -140,7 +150,10 @@ impl LogReader for EmptyLog {
         _: Index,
         _: usize,
     ) -> Result<Vec<Entry>, LogError> {
-        Err(LogError::Compacted { group, index })
+        let entry = self.0.iter().find(|entry| entry.index == index);
+        Ok(vec![
+            entry.ok_or(LogError::Compacted { group, index })?.clone(),
+        ])
     }
 }
 
@@ -215,6 +228,14 @@ pub(super) fn snapshot(last: LogId) -> SnapshotRef {
         configuration: Configuration::initial([1, 2, 3].map(NodeId)),
         digest: Digest([9; 32]),
         plugin: Digest([3; 32]),
+    }
+}
+
+pub(super) fn fetched(snapshot: SnapshotRef, last_skipped: Index) -> Event {
+    Event::SnapshotFetched {
+        group: GROUP,
+        snapshot,
+        last_skipped,
     }
 }
 

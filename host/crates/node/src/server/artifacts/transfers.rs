@@ -229,7 +229,10 @@ impl Transfers {
         let group = offer.group();
         self.cluster.lag.expect_snapshot(group, offer.last().index);
         let what = (offer.last(), offer.digest, linked);
-        let snapshot = self.receive_file(from, group, what, reader).await?;
+        let snapshot = self
+            .receive_file(from, group, what, reader)
+            .await?
+            .reference(offer.digest);
         let what = Happening::SnapshotReceived {
             from: from.0,
             index: snapshot.last.index,
@@ -274,7 +277,7 @@ impl Transfers {
         group: GroupId,
         what: (LogId, Digest, LinkedLengths),
         reader: BulkReader,
-    ) -> Result<SnapshotRef, TransferError> {
+    ) -> Result<SnapshotHeader, TransferError> {
         let raft = &self.metrics.raft;
         let (began, length) = (Instant::now(), reader.length());
         raft.snapshot_begins(Direction::Received);
@@ -283,7 +286,7 @@ impl Transfers {
             .await;
         let bytes = taken.as_ref().ok().map(|(had, _)| length - had);
         raft.snapshot_ends(Direction::Received, began, bytes);
-        taken.map(|(_, snapshot)| snapshot)
+        taken.map(|(_, header)| header)
     }
 
     /// Writes and verifies an incoming file, resuming any earlier attempt. Also returns the offset at which it resumed.
@@ -294,7 +297,7 @@ impl Transfers {
         group: GroupId,
         (last, digest, mut linked): (LogId, Digest, LinkedLengths),
         mut reader: BulkReader,
-    ) -> Result<(u64, SnapshotRef), TransferError> {
+    ) -> Result<(u64, SnapshotHeader), TransferError> {
         let transfer_state = self.inbound.of(group);
         let total = reader.length();
         if total <= SMALL_SNAPSHOT_BYTES {
@@ -336,7 +339,7 @@ impl Transfers {
         let (_, header) = on_disk(move || incoming.receiver.finish(offered)).await?;
         let header = SnapshotHeader::decode(&header)?;
         info!(target: LOG_TARGET, %group, %from, %last, total, "snapshot received");
-        Ok((had, header.reference(digest)))
+        Ok((had, header))
     }
 
     /// Serves a group's newest local snapshot to a peer. This node need not be the leader.
@@ -393,13 +396,13 @@ impl Transfers {
     }
 
     /// Fetches the newest snapshot file that a peer has of a group, at this index or later. The file
-    /// is durable, and checked, when this returns.
+    /// is durable, and checked, when this returns. Also returns the last entry that the snapshot skips.
     pub(crate) async fn fetch(
         &self,
         peer: NodeId,
         group: GroupId,
         at_least: Index,
-    ) -> Result<SnapshotRef, TransferError> {
+    ) -> Result<(SnapshotRef, Index), TransferError> {
         let wanted = Bulk::Newest {
             group: group.0,
             at_least,
@@ -413,7 +416,8 @@ impl Transfers {
         }
         let linked = LinkedLengths::behind::<FetchedSnapshot>(reader.description());
         let what = (last, snapshot_id.digest, linked);
-        self.receive_file(peer, group, what, reader).await
+        let header = self.receive_file(peer, group, what, reader).await?;
+        Ok((header.reference(snapshot_id.digest), header.last_skipped()))
     }
 
     /// Fetches into `files` the state that a peer keeps for the rollback of an upgrade.
@@ -439,10 +443,10 @@ impl Transfers {
             snapshot_id.digest,
             LinkedLengths::behind::<FetchedSnapshot>(reader.description()),
         );
-        let (_, snapshot) = self
+        let (_, header) = self
             .write_and_check(files.clone(), peer, group, what, reader)
             .await?;
-        Ok(snapshot)
+        Ok(header.reference(snapshot_id.digest))
     }
 
     fn offers(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<bool>>> {

@@ -286,12 +286,16 @@ impl Executor {
         let mut last = no_peer_error();
         for peer in from {
             match self.transfers.fetch(*peer, group, at_least).await {
-                Ok(snapshot) => {
+                Ok((snapshot, last_skipped)) => {
                     info!(
                         target: LOG_TARGET, %group, from = %peer, last = %snapshot.last,
                         "a lost snapshot was fetched"
                     );
-                    self.inbox.push(Event::SnapshotFetched { group, snapshot });
+                    self.inbox.push(Event::SnapshotFetched {
+                        group,
+                        snapshot,
+                        last_skipped,
+                    });
                     return Ok(());
                 }
                 Err(reason) => {
