@@ -109,7 +109,6 @@ impl World {
         for (link, route) in before.into_iter().enumerate() {
             if route.is_some() && self.operator.route(LINKS[link]).is_none() {
                 self.operator.unlinked.insert(link);
-                self.saved = Default::default();
                 self.count("links removed");
             }
         }
