@@ -1,6 +1,6 @@
 //! Tests that a misbehaving plugin affects only its own fsm.
 
-use coracle_client::{Code, Outcome};
+use coracle_client::{Code, FsmState, Outcome};
 use coracle_it::{Cluster, Load, eventually};
 
 /// Every command of the hostile plugin that must fail, with the code that names its class.
@@ -178,6 +178,56 @@ fn a_command_for_which_no_node_has_the_memory_is_skipped_and_the_fsm_goes_on() {
     assert!(message.contains("skipped"), "{message}");
     assert_eq!(cluster.coracle_ok(&["query", "h", "count"]).trim(), "2");
     cluster.converged_chain("h");
+}
+
+#[test]
+fn a_replica_whose_snapshot_has_forcibly_skipped_entries_is_repaired() {
+    const LIMIT: &str = "guest_memory_bytes = 120_000_000";
+    let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));
+    cluster.kill(3);
+    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
+    std::fs::write(cluster.config(3), config.replace(LIMIT, "")).unwrap();
+    cluster.start_node(3);
+    cluster.wait_for_node(3);
+    cluster.create_fsm("h", "hostile", &[]);
+    cluster.coracle_ok(&["leader", "transfer", "n3", "--fsm", "h"]);
+    cluster.coracle_ok(&["apply", "h", "ok"]);
+    // Only node 3 has the memory to run these commands until they fail.
+    for _ in 0..2 {
+        assert_eq!(
+            cluster.coracle(&["apply", "h", "alloc"]).status.code(),
+            Some(9)
+        );
+    }
+    cluster.coracle_ok(&["snapshot", "take", "h"]);
+    let stuck_after = |cluster: &Cluster, earlier| {
+        eventually("nodes 1 and 2 to stall", || {
+            let stuck = |id| cluster.fsm_status(id, "h").map(|status| status.stuck_index);
+            match (stuck(1)?, stuck(2)?) {
+                (Some(first), Some(second)) if first == second && first > earlier => Ok(first),
+                other => Err(format!("{other:?}")),
+            }
+        })
+    };
+    let skip = |cluster: &Cluster, index: u64| {
+        cluster.coracle_ok(&["fsm", "skip", "h", "--index", &index.to_string(), "--force"]);
+    };
+    let first = stuck_after(&cluster, 0);
+    cluster.kill(3);
+    cluster.wait_for_fsm_leader("h");
+    skip(&cluster, first);
+    let second = stuck_after(&cluster, first);
+    cluster.start_node(3);
+    eventually("node 3 to halt and another node to lead", || {
+        let status = cluster.fsm_status(3, "h")?;
+        let is_ready = status.state == FsmState::Halted && cluster.wait_for_fsm_leader("h") != 3;
+        is_ready.then_some(()).ok_or(format!("{status:?}"))
+    });
+
+    skip(&cluster, second);
+
+    cluster.converged_chain("h");
+    assert_eq!(cluster.coracle_ok(&["query", "h", "count"]).trim(), "1");
 }
 
 #[test]

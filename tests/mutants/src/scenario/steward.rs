@@ -168,6 +168,7 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         chain: Digest([0; 32]),
         chains: Vec::new(),
         snapshot_index: 0,
+        snapshot_has_skipped_entry: false,
         configuration: Configuration::initial((1..=3).map(NodeId)),
         sessions: 0,
         failures: 0,

@@ -107,7 +107,7 @@ impl World {
                 .workers
                 .get(&group)?
                 .status()
-                .gives_snapshots_through();
+                .repairs_replicas_through();
             copy(&there.snapshots, here, group, at_least..=reached)
         })
     }

@@ -152,16 +152,17 @@ impl World {
 
     /// Returns whether the operator may skip an entry, which requires every responding replica to be halted there.
     ///
-    /// An unresponsive node may have applied the entry, so client commands are not skipped without that node. Entries
-    /// covered by a snapshot are never skipped: the snapshot may reach all replicas, and none could then undo the
-    /// entry.
+    /// An unresponsive node may have applied the entry, so client commands are not skipped without that node. A
+    /// replica cannot undo an entry in its snapshot, so such an entry is not skipped if arbitrary membership changes
+    /// may remove all other replicas.
     fn may_skip(&self, leader: NodeId, group: GroupId, index: Index) -> bool {
         let is_saved = self
             .poisoned
             .saved
             .get(&group)
             .is_some_and(|saved| *saved >= index);
-        let harmless = self.invariants.is_alone(group, index) && !is_saved;
+        let may_lose_state = is_saved && self.plan.faults.members;
+        let harmless = self.invariants.is_alone(group, index) && !may_lose_state;
         let furthest = self.poisoned.furthest.get(&group);
         let stands_still = |node: NodeId| {
             let process = self.processes.get(&node);
@@ -169,6 +170,7 @@ impl World {
             let worker = running.and_then(|running| running.workers.get(&group));
             let reached = node == leader || self.reaches(leader, node);
             match worker.filter(|_| reached) {
+                Some(worker) if worker.status().snapshot_has_skipped_entry => harmless,
                 Some(worker) => worker.status().stuck == Some(index),
                 None => harmless || process.is_none_or(|process| !process.lives_on()),
             }

@@ -227,6 +227,7 @@ impl Applier {
             chain: replicated.chain().head(),
             chains: replicated.chain().recent().collect(),
             snapshot_index: self.snapshots.index(),
+            snapshot_has_skipped_entry: self.snapshots.has_skipped_entry(),
             configuration: replicated.configuration().clone(),
             sessions: replicated.keys(),
             failures: replicated.failures(),

@@ -34,6 +34,8 @@ pub(super) struct Snapshots {
     context: WorkerContext,
     group: GroupId,
     newest: Option<SnapshotRef>,
+    /// Whether `newest` has the effects of an entry that was skipped later.
+    has_skipped_entry: bool,
     /// The second newest snapshot, which a node keeps by default.
     previous: Option<(LogId, Digest)>,
     /// The work applied since the last checkpoint attempt.
@@ -58,6 +60,7 @@ impl Snapshots {
             context,
             group,
             newest: None,
+            has_skipped_entry: false,
             previous: None,
             backlog: Backlog::default(),
             saver,
@@ -81,6 +84,22 @@ impl Snapshots {
     /// Returns the last index of the newest snapshot, or 0 if there is none.
     pub(super) fn index(&self) -> Index {
         self.newest().map_or(0, |snapshot| snapshot.last.index)
+    }
+
+    /// Returns the index of the last checkpoint, whether or not its file is durable yet, or 0 if there is none.
+    pub(super) fn last_checkpoint(&self) -> Index {
+        self.unsaved
+            .back()
+            .map_or(self.index(), |save| save.position.index)
+    }
+
+    pub(super) fn has_skipped_entry(&self) -> bool {
+        self.has_skipped_entry
+    }
+
+    /// Records that the newest snapshot has the effects of a skipped entry.
+    pub(super) fn record_skipped_entry(&mut self) {
+        self.has_skipped_entry = true;
     }
 
     /// Returns the size of the linked table files, in whichever of the last two snapshots has more.
@@ -152,7 +171,7 @@ impl Snapshots {
         outbox: &mut Outbox,
     ) {
         self.heads = header.head_with_image().into_iter().collect();
-        self.newest = Some(snapshot);
+        (self.newest, self.has_skipped_entry) = (Some(snapshot), false);
         self.cancel_saves(UnknownReason::Covered, false, outbox);
         self.reset_backlog();
     }

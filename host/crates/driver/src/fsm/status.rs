@@ -94,6 +94,8 @@ pub struct WorkerStatus {
     pub chains: Vec<ChainHead>,
     /// Last index of the newest snapshot; 0 if there is none.
     pub snapshot_index: Index,
+    /// Whether that snapshot has the effects of an entry that was skipped later.
+    pub snapshot_has_skipped_entry: bool,
     /// Configuration as of `applied`.
     pub configuration: Configuration,
     /// The number of stored idempotency keys.
@@ -140,5 +142,14 @@ impl WorkerStatus {
     /// restarted from it, because the restart may fail and its entry may then be skipped.
     pub fn gives_snapshots_through(&self) -> Index {
         self.quarantine().map_or(self.snapshot_index, |_| 0)
+    }
+
+    /// Returns the highest index of a snapshot that can repair another replica. Offering a snapshot that the replica
+    /// must reject would keep the replica from asking the next node.
+    pub fn repairs_replicas_through(&self) -> Index {
+        match self.snapshot_has_skipped_entry {
+            true => 0,
+            false => self.gives_snapshots_through(),
+        }
     }
 }

@@ -43,6 +43,7 @@ impl Applier {
         }
         self.stuck = None;
         if snapshot >= index {
+            self.snapshots.record_skipped_entry();
             return Err(StopReason::Host(format!(
                 "cannot skip entry {index}: this replica's newest snapshot, at entry {snapshot}, already includes \
                  its effects"
@@ -60,7 +61,7 @@ impl Applier {
         }
         // Another replica may have taken the checkpoint between the two entries with the skipped entry's effects. That
         // replica is halted until it can fetch a newer snapshot.
-        if self.guest.base().is_some_and(|base| base.from >= index) {
+        if self.snapshots.last_checkpoint() >= index {
             self.snapshots.make_urgent();
         }
         Verdict::DONE

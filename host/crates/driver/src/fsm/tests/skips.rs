@@ -211,6 +211,8 @@ fn a_replica_whose_snapshot_has_the_effect_waits_for_that_of_another() {
         urgent(&halted),
         "an idle fsm would take no further checkpoint"
     );
+    assert_eq!(passed.status().repairs_replicas_through(), 0);
+    assert_eq!(halted.status().repairs_replicas_through(), 4);
     let through = passed.append_commands(&[("append a 3", None)]).index;
     passed.worker.push(Task::Apply { through });
     passed.run();

@@ -140,6 +140,7 @@ impl Rig {
             chain: Digest([0; 32]),
             chains: Vec::new(),
             snapshot_index: 0,
+            snapshot_has_skipped_entry: false,
             configuration: configuration.unwrap_or_default(),
             sessions: 0,
             failures: 0,

@@ -353,7 +353,7 @@ impl Transfers {
             .cluster
             .workers
             .get(group)
-            .map_or(0, |status| status.gives_snapshots_through());
+            .map_or(0, |status| status.repairs_replicas_through());
         if reached < at_least {
             self.checkpoint_for_peer(group, at_least);
         }

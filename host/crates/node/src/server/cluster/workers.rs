@@ -174,6 +174,7 @@ mod tests {
             chain: Digest([0; 32]),
             chains: Vec::new(),
             snapshot_index: 0,
+            snapshot_has_skipped_entry: false,
             configuration: Configuration::default(),
             sessions: 0,
             failures: 0,

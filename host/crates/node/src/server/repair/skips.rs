@@ -122,11 +122,19 @@ impl Skips {
     /// Fails unless the local replica is stalled at `index` and cannot have applied it before a restart. A restarted
     /// replica reapplies the entries after its snapshot, and may stall on one that succeeded before.
     async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
+        let nodes = vec![self.node.0];
+        let may_pass = FailureKind::MayPass { index, nodes };
+        // After an earlier forced skip, this replica may have applied the entry to a state that it must discard. The
+        // fsm cannot continue from that state, so `force` must be able to override this replica.
+        let status = self.cluster.workers.get(group);
+        if status.is_some_and(|status| status.snapshot_has_skipped_entry && status.applied >= index)
+        {
+            return Err(may_pass.into());
+        }
         self.check_stalled_at(group, index)?;
         let inherited = self.inbox.inspect(move |node| node.inherited(group)).await;
         if index <= inherited.flatten().ok_or(FailureKind::NotHosted)? {
-            let nodes = vec![self.node.0];
-            return Err(FailureKind::MayPass { index, nodes }.into());
+            return Err(may_pass.into());
         }
         Ok(())
     }
