@@ -299,12 +299,10 @@ mod tests {
         world
             .take_all(&[Step::Save(0), Step::Save(1), Step::Save(2)])
             .unwrap();
-        let cut = world.saved.clone();
         // The receiver's relay proposes the `End`, which stalls.
         world
             .take_all(&[Step::Unlink(0), Step::Learn(1, 0), Step::Round(Luck::Late)])
             .unwrap();
-        world.saved = cut;
         world.take(Step::Restore).unwrap();
         while !world.restores.has_committed || world.restores.is_uncommitted[1] {
             world.take(Step::Round(Luck::Fine)).unwrap();

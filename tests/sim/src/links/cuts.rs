@@ -33,6 +33,8 @@ pub(super) struct Restores {
     pub(super) is_uncommitted: [bool; FSMS],
     /// Whether any restore of this run was committed.
     pub(super) has_committed: bool,
+    /// Whether a link was removed after the last snapshot was saved.
+    pub(super) has_outdated_saves: bool,
 }
 
 impl World {
@@ -48,6 +50,10 @@ impl World {
         self.commit_host(fsm, Body::Export)?;
         if self.fsms[fsm].is_frozen() {
             return Ok(());
+        }
+        // A backup refuses a cut whose links change between its snapshots. An earlier cut can still be restored.
+        if std::mem::take(&mut self.restores.has_outdated_saves) {
+            self.saved = Default::default();
         }
         let reference = &self.fsms[fsm].reference;
         self.saved[fsm] = Some(Saved {
