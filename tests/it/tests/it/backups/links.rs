@@ -103,6 +103,27 @@ fn a_cut_that_is_taken_under_load_keeps_the_money_wherever_it_is_restored() {
 }
 
 #[test]
+fn a_cut_that_waits_for_a_restore_has_open_links() {
+    let cluster = banks(3, "teller");
+    ok(&cluster, "backup saved");
+    let client = cluster.client();
+    for _ in 0..5 {
+        thread::scope(|scope| {
+            let restore = scope.spawn(|| ok(&cluster, "restore saved --replace"));
+            let is_restoring = || {
+                let operations = cluster.run(client.operations()).unwrap().operations;
+                operations.iter().any(|operation| operation.active)
+            };
+            while !restore.is_finished() && !is_restoring() {}
+
+            let notes = said(&cluster, "backup later");
+
+            assert!(!notes.contains("is not open"), "{notes}");
+        });
+    }
+}
+
+#[test]
 fn the_schedule_takes_a_cut_too() {
     let cluster = banks(1, "teller");
     let to = cluster.folder().join("saved");

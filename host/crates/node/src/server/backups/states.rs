@@ -39,6 +39,7 @@ use crate::server::components::Components;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::fsms::pace::SnapshotThrottle;
 use crate::server::health::Monitor;
+use crate::server::links::reader::LinkReader;
 use crate::server::peers::Peers;
 use crate::server::relays::RelayManager;
 use crate::server::repair::divergence::Divergence;
@@ -114,6 +115,7 @@ pub(crate) struct States {
     monitor: Arc<Monitor>,
     transfers: Arc<Transfers>,
     relays: Arc<RelayManager>,
+    link_reader: Arc<LinkReader>,
     divergence: Arc<Divergence>,
     /// The groups whose newest local snapshot is corrupt. The next backup attempt clears the entry.
     damaged: Mutex<BTreeSet<GroupId>>,
@@ -125,6 +127,7 @@ impl States {
         checkpoints: &Arc<Checkpoints>,
         monitor: &Arc<Monitor>,
         relays: &Arc<RelayManager>,
+        link_reader: &Arc<LinkReader>,
         divergence: &Arc<Divergence>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -137,6 +140,7 @@ impl States {
             monitor: Arc::clone(monitor),
             transfers: Arc::clone(&parts.transfers),
             relays: Arc::clone(relays),
+            link_reader: Arc::clone(link_reader),
             divergence: Arc::clone(divergence),
             damaged: Mutex::default(),
         })

@@ -13,7 +13,7 @@ use coracle_driver::links::{HoldReason, LinkEntry};
 use coracle_driver::operations::{AbortReason, Obstacle, Operation, OperationPhase};
 use coracle_proto::GroupId;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::error::LinkError;
 use super::name::LinkName;
@@ -34,6 +34,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum number of leaders that one request queries concurrently.
 const MAX_CONCURRENT_READS: usize = 32;
+
+/// How long a backup waits for links to open. A handshake normally takes three log entries.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+const HANDSHAKE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the deadline for a leader whose reply is optional.
 pub(super) fn short_deadline(deadline: Instant) -> Instant {
@@ -179,6 +184,35 @@ impl LinkReader {
             }
         }
         Ok(())
+    }
+
+    /// Waits for the handshakes of the links from `senders` to other fsms, for at most [`HANDSHAKE_TIMEOUT`].
+    pub(crate) async fn wait_for_handshakes(&self, senders: &[GroupId], deadline: Instant) {
+        let deadline = halfway(deadline).min(Instant::now() + HANDSHAKE_TIMEOUT);
+        let wait = |sender| async move {
+            while Instant::now() < deadline && self.awaits_handshake(sender, deadline).await {
+                sleep(HANDSHAKE_POLL_INTERVAL).await;
+            }
+        };
+        stream::iter(senders.iter().copied())
+            .for_each_concurrent(MAX_CONCURRENT_READS, wait)
+            .await;
+    }
+
+    /// Returns false also if the sender does not reply, because its links cannot open then.
+    async fn awaits_handshake(&self, sender: GroupId, deadline: Instant) -> bool {
+        let Ok(ends) = self.ends(sender, deadline).await else {
+            return false;
+        };
+        let directory = self.cluster.directory();
+        let mut to_fsms = directory
+            .links_of(sender)
+            .filter(|(_, link)| !link.route.receiver.is_hook());
+        to_fsms.any(|(name, link)| {
+            ends.outgoing
+                .get(name)
+                .is_none_or(|end| end.awaits_handshake(&link.route))
+        })
     }
 
     fn ends_of_each(

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use coracle_contract::MessageOutcome;
-use coracle_driver::links::{LinkState, LinkView, Outgoing, Sender, Span};
+use coracle_driver::links::{LinkState, LinkView, Outgoing, Route, Sender, Span};
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
@@ -122,6 +122,15 @@ impl Ends {
 }
 
 impl SendingEnd {
+    /// Returns true if the relay has begun, or is about to begin, a handshake for `route`.
+    pub(crate) fn awaits_handshake(&self, route: &Route) -> bool {
+        match self.state {
+            LinkState::Opening { .. } => true,
+            LinkState::Held { since, .. } if since > route.seen => false,
+            LinkState::Open | LinkState::Held { .. } => self.generation < route.generation,
+        }
+    }
+
     fn of(queue: &Outgoing, answer_bytes: u64, time: u64) -> Self {
         // An incoming message waits at its sender, so the queue has no record of it.
         let defers_messages =

@@ -71,6 +71,11 @@ impl States {
         }
         self.router.catch_up(budget.deadline()).await?;
         let restores = self.wait_for_restores(&groups, budget.deadline()).await?;
+        // Links resume only after their restore has finished. A link that is saved before then would stay held when the
+        // backup is restored.
+        self.link_reader
+            .wait_for_handshakes(&groups, budget.deadline())
+            .await;
         let routed = self.links_of(&groups, &budget).await?;
         let all = self.open_paused(&fsms, &groups, &budget).await?;
         let conflict = |message: String| ApiError::new(Code::Conflict, message);
