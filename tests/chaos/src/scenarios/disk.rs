@@ -132,7 +132,7 @@ fn full_follower(run: &mut Run) -> Result<(), Failure> {
         let filler = fill(run, victim, 0)?;
         run.may_end.insert(victim, End::Failure);
         run.writes(50)?;
-        stay_full(run, victim)?;
+        stay_full(run, victim, 0)?;
         was_full(run, victim, said)?;
         empty(run, victim, &filler)?;
         run.caught_up(victim)?;
@@ -158,7 +158,7 @@ fn full_leader(run: &mut Run) -> Result<(), Failure> {
                 Err(failure) => Err(failure.to_string()),
             }
         })?;
-        stay_full(run, victim)?;
+        stay_full(run, victim, left)?;
         was_full(run, victim, said)?;
         empty(run, victim, &filler)?;
         run.caught_up(victim)?;
@@ -188,10 +188,14 @@ fn was_full(run: &mut Run, id: u64, said: usize) -> Result<(), Failure> {
 }
 
 /// Waits until the node exits because its disk is full, or has survived for long enough.
-fn stay_full(run: &mut Run, victim: u64) -> Result<(), Failure> {
-    let until = Instant::now() + FULL_FOR;
+fn stay_full(run: &mut Run, victim: u64, left: u64) -> Result<(), Failure> {
+    let (data, until) = (folder(run, victim)?, Instant::now() + FULL_FOR);
     while run.cluster.is_running(victim) && Instant::now() < until {
         run.stay(Duration::from_millis(100))?;
+        // A node that is low on space compacts its log, which would end the fault early.
+        if free(&data)? >= LOW_WATER {
+            fill(run, victim, left)?;
+        }
     }
     Ok(())
 }
@@ -207,8 +211,9 @@ pub(super) fn fill(run: &mut Run, id: u64, left: u64) -> Result<PathBuf, Failure
     let filler = data.join("filler");
     // The node writes meanwhile, so that too much may be asked for.
     let (mut attempts, mut margin) = (1, 0);
+    let filled = filler.metadata().map_or(0, |metadata| metadata.len());
     loop {
-        let bytes = free(&data)?.saturating_sub(left + margin);
+        let bytes = filled + free(&data)?.saturating_sub(left + margin);
         let mut allocate = Command::new("fallocate");
         match program::output(allocate.args(["-l", &bytes.to_string()]).arg(&filler)) {
             Ok(_) => return Ok(filler),
