@@ -199,7 +199,7 @@ impl LinkReader {
             .await;
     }
 
-    /// Returns false also if the sender does not reply, because its links cannot open then.
+    /// Also returns false if the sender does not reply, so that an unavailable fsm does not keep the caller polling.
     async fn awaits_handshake(&self, sender: GroupId, deadline: Instant) -> bool {
         let Ok(ends) = self.ends(sender, deadline).await else {
             return false;
