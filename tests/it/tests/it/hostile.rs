@@ -182,6 +182,16 @@ fn a_command_for_which_no_node_has_the_memory_is_skipped_and_the_fsm_goes_on() {
 
 #[test]
 fn a_replica_whose_snapshot_has_forcibly_skipped_entries_is_repaired() {
+    skip_two_entries_in_the_snapshot_of_node_3(1);
+}
+
+#[test]
+fn a_second_skip_succeeds_while_the_replica_that_the_first_skip_halted_is_the_leader() {
+    skip_two_entries_in_the_snapshot_of_node_3(3);
+}
+
+/// The node `leader` leads when the second skip is requested.
+fn skip_two_entries_in_the_snapshot_of_node_3(leader: u64) {
     const LIMIT: &str = "guest_memory_bytes = 120_000_000";
     let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));
     cluster.kill(3);
@@ -218,9 +228,11 @@ fn a_replica_whose_snapshot_has_forcibly_skipped_entries_is_repaired() {
     skip(&cluster, first);
     let second = stuck_after(&cluster, first);
     cluster.start_node(3);
-    eventually("node 3 to halt and another node to lead", || {
+    eventually("node 3 to halt and the chosen node to lead", || {
         let status = cluster.fsm_status(3, "h")?;
-        let is_ready = status.state == FsmState::Halted && cluster.wait_for_fsm_leader("h") != 3;
+        cluster.coracle(&["leader", "transfer", &format!("n{leader}"), "--fsm", "h"]);
+        let is_ready =
+            status.state == FsmState::Halted && cluster.wait_for_fsm_leader("h") == leader;
         is_ready.then_some(()).ok_or(format!("{status:?}"))
     });
 

@@ -93,6 +93,7 @@ impl Skips {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         self.replicas.check_leads(group)?;
+        self.hand_over_if_halted(group, index, deadline).await?;
         self.check_stalled_at(group, index)?;
         // `force` tolerates a failure to record the hold, because a full disk may be the very reason for the skip.
         if let Err(failure) = self.record_hold(group, index).await
@@ -117,6 +118,33 @@ impl Skips {
         let resumed = self.cluster.changes.wait_for(deadline, has_resumed).await;
         resumed.ok_or(FailureKind::Unfinished)?;
         Ok(skipped)
+    }
+
+    /// Transfers the leadership and returns a retryable failure if an earlier forced skip has halted the local replica.
+    /// The replica that proposes a skip must keep a usable state, because the others may have to fetch that state.
+    async fn hand_over_if_halted(
+        &self,
+        group: GroupId,
+        index: Index,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let status = self.cluster.workers.get(group);
+        if !status.is_some_and(|status| status.snapshot_has_skipped_entry) {
+            return Ok(());
+        }
+        let to = None;
+        let transfer = self
+            .inbox
+            .request::<NodeId>(deadline, |waiter| Event::Transfer { group, to, waiter });
+        let progress = match transfer.await {
+            Ok(leader) => format!("has transferred its leadership to {leader}; try again"),
+            Err(failure) => format!("could not transfer its leadership: {failure}"),
+        };
+        let text = format!(
+            "cannot skip entry {index}: {} is halted after an earlier skip, and {progress}",
+            self.node
+        );
+        Err(Failure::not_applied(Code::Unavailable, text))
     }
 
     /// Fails unless the local replica is stalled at `index` and cannot have applied it before a restart. A restarted
