@@ -478,6 +478,9 @@ impl Worker {
             return Ok(true);
         };
         self.install_pending_snapshot()?;
+        if !quarantine.is_outvoted() {
+            self.finish_saves();
+        }
         if self.applier.applied() <= quarantine.through {
             self.applier.search_end();
             if !self.applier.skip_to_retirement(&mut self.outbox)? {
@@ -486,6 +489,14 @@ impl Worker {
         }
         self.quarantine = None;
         Ok(true)
+    }
+
+    /// Completes the checkpoints that preceded a quarantine. The replica's vote at a checkpoint includes the digest of
+    /// the saved image, and that vote may be the one that resolves the dispute.
+    fn finish_saves(&mut self) {
+        self.applier.snapshots().saver().set_urgent(true);
+        // A failed save stays queued, and is repeated and reported after the quarantine.
+        let _repeated = self.applier.take_saved(&mut self.outbox);
     }
 }
 

@@ -16,12 +16,15 @@ fn head(rig: &Rig, index: Index) -> Option<Digest> {
 }
 
 fn rule(rig: &mut Rig, own: Option<Digest>, finding: Finding) {
-    rig.worker.push(Task::Rule(ChainVerdict {
-        index: 2,
+    rule_at(rig, 2, own, finding);
+}
+
+fn rule_at(rig: &mut Rig, index: Index, own: Option<Digest>, finding: Finding) {
+    rig.tell(Task::Rule(ChainVerdict {
+        index,
         own,
         finding,
     }));
-    rig.run();
 }
 
 fn quarantined(finding: Finding) -> (Rig, Option<Digest>) {
@@ -62,6 +65,53 @@ fn its_own_snapshot_does_not_end_a_quarantine_and_the_removal_of_the_fsm_does() 
     assert!(rig.status().quarantine().is_some());
     rig.host(Body::Retire);
     assert_eq!(rig.status().state, WorkerState::Retired);
+}
+
+/// Returns a replica that is stopped at a checkpoint whose image is not saved yet, and the checkpoint's index.
+fn undecided_while_saving() -> (Rig, Index) {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.commands(&["put a 1"]);
+    rig.saver_is_slow = true;
+    let position = rig.append_host(&Body::Checkpoint);
+    rig.apply(position, 0);
+    let index = position.index;
+    assert_eq!(head(&rig, index), None);
+    rule_at(&mut rig, index, None, Finding::Undecided);
+    assert!(rig.status().quarantine().is_some());
+    (rig, index)
+}
+
+#[test]
+fn a_replica_that_was_stopped_while_saving_a_checkpoint_still_votes_on_it() {
+    let (mut rig, index) = undecided_while_saving();
+
+    rig.worker
+        .saver()
+        .run(|| panic!("the saver is throttled while the fsm waits for it"));
+    rig.tell(Task::Saved);
+
+    let own = head(&rig, index);
+    assert!(own.is_some());
+    assert_eq!(rig.status().gives_snapshots_through(), 0);
+    rule_at(&mut rig, index, own, Finding::Right);
+    assert_eq!(rig.ask("get a"), "1");
+}
+
+#[test]
+fn a_save_that_failed_during_a_quarantine_is_repeated_afterwards() {
+    let (mut rig, index) = undecided_while_saving();
+    rig.snapshots.set_full(true);
+    rig.worker.saver().run(|| {});
+    rig.tell(Task::Saved);
+    rig.snapshots.set_full(false);
+
+    rule_at(&mut rig, index, None, Finding::Right);
+
+    let status = rig.status();
+    assert_eq!(
+        (status.state, status.snapshot_index),
+        (WorkerState::Running, index)
+    );
 }
 
 #[test]
