@@ -152,6 +152,7 @@ fn full_leader(run: &mut Run) -> Result<(), Failure> {
             if run.leader_now().is_some_and(|leader| leader != victim) {
                 return Ok(());
             }
+            refill(run, victim, left).map_err(|failure| failure.to_string())?;
             match run.put("filling", "x") {
                 Ok(()) => Err("it was applied".to_owned()),
                 Err(failure) if failure.to_string().contains("disk") => Ok(()),
@@ -189,13 +190,18 @@ fn was_full(run: &mut Run, id: u64, said: usize) -> Result<(), Failure> {
 
 /// Waits until the node exits because its disk is full, or has survived for long enough.
 fn stay_full(run: &mut Run, victim: u64, left: u64) -> Result<(), Failure> {
-    let (data, until) = (folder(run, victim)?, Instant::now() + FULL_FOR);
+    let until = Instant::now() + FULL_FOR;
     while run.cluster.is_running(victim) && Instant::now() < until {
         run.stay(Duration::from_millis(100))?;
-        // A node that is low on space compacts its log, which would end the fault early.
-        if free(&data)? >= LOW_WATER {
-            fill(run, victim, left)?;
-        }
+        refill(run, victim, left)?;
+    }
+    Ok(())
+}
+
+/// Fills the disk again if the node has freed space, for example by compacting its log, which would end the fault.
+fn refill(run: &mut Run, id: u64, left: u64) -> Result<(), Failure> {
+    if free(&folder(run, id)?)? >= LOW_WATER {
+        fill(run, id, left)?;
     }
     Ok(())
 }
