@@ -140,7 +140,8 @@ test("a token is made and revoked, which ends its session and is audited", async
   const token = await ui.part("Token").locator("pre").innerText();
   await ui.press("Close");
   await ui.sees("till write fsm shop/orders in 30 days");
-  assert.ok(!(await ui.page.content()).includes(token));
+  // The browser fires a dialog's `close` event, which removes the dialog, after the click has returned.
+  await eventually(async () => assert.ok(!(await ui.page.content()).includes(token)));
   await ui.inspect("tokens");
   const till = await open(t, browser, await cluster.link(token));
   await ui.press("Revoke", ui.row("till"));

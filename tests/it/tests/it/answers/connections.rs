@@ -31,9 +31,13 @@ fn status(stream: &TcpStream) -> Option<String> {
     (count.ok()? == head.len()).then(|| String::from_utf8_lossy(&head[9..]).into_owned())
 }
 
-/// Repeats a request until the node rejects it as `busy`. Returns the accepted connections.
+/// The number of refusals after which a node counts as full. A request in flight, such as this test's query of the
+/// metrics, briefly reduces the capacity for lasting requests.
+const MAX_REFUSALS: usize = 5;
+
+/// Repeats a request until the node keeps rejecting it as `busy`. Returns the accepted connections.
 fn fill(cluster: &Cluster, (head, body): (&str, &str), limit: usize) -> Vec<TcpStream> {
-    let mut kept = Vec::new();
+    let (mut kept, mut refusals) = (Vec::new(), 0);
     loop {
         let stream = send(cluster, 1, head, body);
         let is_let_in = eventually("a place or a refusal", || match status(&stream) {
@@ -44,7 +48,11 @@ fn fill(cluster: &Cluster, (head, body): (&str, &str), limit: usize) -> Vec<TcpS
         });
         if !is_let_in {
             assert_eq!(Answer::read(stream).code(), (503, "busy"), "{head}");
-            return kept;
+            refusals += 1;
+            if refusals == MAX_REFUSALS {
+                return kept;
+            }
+            continue;
         }
         kept.push(stream);
         assert!(kept.len() < limit, "{head} has taken all connections");
