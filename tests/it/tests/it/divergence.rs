@@ -125,6 +125,29 @@ fn two_that_differ_stand_still_until_the_third_is_back() {
 }
 
 #[test]
+fn a_replica_that_is_killed_before_it_knows_its_chain_head_still_completes_a_majority() {
+    let mut cluster = with_flaws(&[1]);
+    cluster.stop(3);
+    diverge(&cluster);
+    wait_for(&cluster, &[1, 2], FsmState::Diverged);
+    cluster.kill(2);
+    // A replica that is stopped while it saves the compared checkpoint records a quarantine without its own head.
+    let files = std::fs::read_dir(cluster.data(2).join("diverged")).unwrap();
+    let file = files
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.extension().is_some_and(|end| end == "quarantine"))
+        .unwrap();
+    let mut quarantine: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    assert!(!quarantine["ruling"]["own"].take().is_null());
+    std::fs::write(file, quarantine.to_string()).unwrap();
+
+    cluster.start_node(2);
+    cluster.start_node(3);
+
+    all_have(&cluster, "astray~");
+}
+
+#[test]
 fn three_that_differ_stand_still_through_kills_until_an_operator_trusts_one() {
     let mut cluster = with_flaws(&[1, 2]);
     assert!(

@@ -182,7 +182,9 @@ impl World {
         match wish {
             ReconcileAction::Tell(event) => self.tell(node, event),
             ReconcileAction::Retry(group) => {
-                self.count("workers without room");
+                if !self.is_quarantined(node, group) {
+                    self.count("workers without room");
+                }
                 self.push(node, group, Task::Retry);
             }
             ReconcileAction::Disconnect(peer) => {

@@ -78,8 +78,8 @@ pub enum Finding {
 
 /// The quarantine of a replica, which the host persists across restarts.
 ///
-/// The replica still stores the log and votes. It applies no entries, answers no requests, sends no snapshots, and
-/// transfers its leadership.
+/// The replica still stores the log and votes. It applies no new entries, answers no requests, sends no snapshots,
+/// and transfers its leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantine {
     /// The verdict that caused the quarantine.

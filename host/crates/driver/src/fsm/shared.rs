@@ -254,8 +254,12 @@ impl Published {
                 WorkerState::Quarantined(quarantine) => Some(quarantine),
                 _ => None,
             };
+            let skipped = shared
+                .skipped
+                .max(quarantine.map_or(0, |quarantine| quarantine.skipped));
+            // The head in the verdict survives a restart, but a later skip replaces the chain.
             let kept = quarantine
-                .filter(|quarantine| quarantine.ruling.index == index)
+                .filter(|kept| kept.ruling.index == index && kept.skipped == skipped)
                 .and_then(|quarantine| quarantine.ruling.own);
             Some(ChainReport {
                 head: kept.or_else(|| shared.chain_history.head_at(index)),
@@ -264,7 +268,7 @@ impl Published {
                 committed: shared
                     .committed
                     .max(quarantine.map_or(0, |quarantine| quarantine.through)),
-                skipped: quarantine.map_or(shared.skipped, |quarantine| quarantine.skipped),
+                skipped,
                 quarantine,
             })
         })

@@ -1,6 +1,8 @@
 //! The worker of one group, which accepts tasks, applies committed entries, waits when blocked, and reports progress.
 //!
-//! A replica is *quarantined*, and applies no entries, while its results are in dispute with other replicas.
+//! A replica is *quarantined*, and applies no new entries, while its results are in dispute with other replicas.
+
+mod quarantined;
 
 use std::collections::BTreeMap;
 
@@ -12,7 +14,6 @@ use super::applier::Applier;
 use super::host_state::HostState;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::{Outbox, halted_message};
-use super::quarantine::{self, Change};
 use super::reclaim::SpaceReclaimer;
 use super::replicated::Phase;
 use super::saver::Saver;
@@ -20,7 +21,7 @@ use super::shared::Published;
 use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::StopReason;
 use super::timer_list::{self, ListedTimer, TimerPosition};
-use crate::divergence::{ChainVerdict, Quarantine};
+use crate::divergence::Quarantine;
 use crate::task::{Answer, Progress, Report, Task, UnknownReason, WaiterId};
 use crate::{Floor, SnapshotRef};
 
@@ -83,14 +84,6 @@ impl Worker {
             ));
         }
         worker
-    }
-
-    /// Resumes a quarantine from before a restart, unless the floor's snapshot ends it.
-    pub fn resume_quarantine(&mut self, quarantine: Quarantine) {
-        let snapshot = self.pending_snapshot.as_ref();
-        if snapshot.is_none_or(|snapshot| snapshot.last.index <= quarantine.through) {
-            self.enter_quarantine(quarantine);
-        }
     }
 
     /// Suppresses the guest's log output up to `index`, because those entries may have been applied before a restart.
@@ -290,7 +283,7 @@ impl Worker {
     /// Does one round of work, and returns true if more is ready.
     fn advance(&mut self, budget: usize) -> Result<bool, StopReason> {
         if !self.try_leave_quarantine()? {
-            return Ok(false);
+            return Ok(self.prepare_chain_report(budget));
         }
         let idle_task = self.idle_task.take();
         self.install_pending_snapshot()?;
@@ -451,52 +444,6 @@ impl Worker {
         self.outbox
             .end(UnknownReason::Halted, &halted_message(reason));
         self.outbox.progress(progress);
-    }
-
-    fn on_chain_verdict(&mut self, ruling: ChainVerdict) {
-        let chain_report = self.published().testimony(ruling.index);
-        match chain_report
-            .and_then(|chain_report| quarantine::change(self.quarantine, ruling, &chain_report))
-        {
-            Some(Change::Enter(quarantine)) => self.enter_quarantine(quarantine),
-            Some(Change::Lift) => self.quarantine = None,
-            None => {}
-        }
-    }
-
-    fn enter_quarantine(&mut self, quarantine: Quarantine) {
-        (self.quarantine, self.was_blocked) = (Some(quarantine), true);
-        self.applier.clear_stuck();
-        self.stop_serving(&quarantine.to_string(), Progress::Quarantined(quarantine));
-        self.applier.publish(self.state());
-    }
-
-    /// Returns false while the worker is quarantined. Another replica's snapshot or the fsm's removal ends a
-    /// quarantine.
-    fn try_leave_quarantine(&mut self) -> Result<bool, StopReason> {
-        let Some(quarantine) = self.quarantine else {
-            return Ok(true);
-        };
-        self.install_pending_snapshot()?;
-        if !quarantine.is_outvoted() {
-            self.finish_saves();
-        }
-        if self.applier.applied() <= quarantine.through {
-            self.applier.search_end();
-            if !self.applier.skip_to_retirement(&mut self.outbox)? {
-                return Ok(false);
-            }
-        }
-        self.quarantine = None;
-        Ok(true)
-    }
-
-    /// Completes the checkpoints that preceded a quarantine. The replica's vote at a checkpoint includes the digest of
-    /// the saved image, and that vote may be the one that resolves the dispute.
-    fn finish_saves(&mut self) {
-        self.applier.snapshots().saver().set_urgent(true);
-        // A failed save stays queued, and is repeated and reported after the quarantine.
-        let _repeated = self.applier.take_saved(&mut self.outbox);
     }
 }
 

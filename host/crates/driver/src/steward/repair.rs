@@ -171,6 +171,8 @@ impl WorkerRepair {
                     at_least: quarantine.through + 1,
                 }]
             }
+            // An undecided replica may need disk space or memory before it can report its chain head.
+            WorkerState::Quarantined(_) => return vec![ReconcileAction::Retry(group)],
             WorkerState::Halted { .. } => vec![Fetch::Snapshot {
                 group,
                 at_least: worker.applied + 1,

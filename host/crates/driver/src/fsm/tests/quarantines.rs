@@ -6,7 +6,7 @@ use coracle_contract::Digest;
 use coracle_proto::{Index, Instant, NodeId};
 
 use super::rig::*;
-use crate::divergence::{ChainVerdict, Comparisons, Finding};
+use crate::divergence::{ChainReport, ChainVerdict, Comparisons, Finding};
 use crate::fsm::WorkerState;
 use crate::payload::Body;
 use crate::task::{Answer, Progress, Report, Task};
@@ -111,6 +111,111 @@ fn a_save_that_failed_during_a_quarantine_is_repeated_afterwards() {
     assert_eq!(
         (status.state, status.snapshot_index),
         (WorkerState::Running, index)
+    );
+}
+
+#[test]
+fn a_save_that_failed_during_a_quarantine_is_repeated_once_there_is_disk_space() {
+    let (mut rig, index) = undecided_while_saving();
+    rig.snapshots.set_full(true);
+    rig.worker.saver().run(|| {});
+    rig.tell(Task::Saved);
+    rig.tell(Task::Retry);
+    assert_eq!(head(&rig, index), None);
+
+    rig.snapshots.set_full(false);
+    rig.tell(Task::Retry);
+
+    assert!(head(&rig, index).is_some());
+    assert!(rig.status().quarantine().is_some());
+}
+
+#[test]
+fn a_replica_that_restarts_before_it_has_saved_the_disputed_checkpoint_still_votes_on_it() {
+    let (mut rig, index) = undecided_while_saving();
+    let (mut other, _) = undecided_while_saving();
+    other.saver_is_slow = false;
+    other.run();
+    rig.append_commands(&[("put a 2", None)]);
+
+    rig.saver_is_slow = false;
+    rig.restart();
+
+    let own = head(&rig, index);
+    assert!(own.is_some());
+    assert_eq!(own, head(&other, index));
+    let status = rig.status();
+    assert_eq!(
+        (status.applied, status.gives_snapshots_through()),
+        (index, 0)
+    );
+    assert!(rig.query("get a").is_err());
+    rule_at(&mut rig, index, own, Finding::Right);
+    assert_eq!(rig.ask("get a"), "2");
+}
+
+/// Returns a replica that has applied ten commands after a checkpoint at entry 2, and is then stopped at entry 5.
+fn stopped_after_a_checkpoint(finding: Finding) -> Rig {
+    let mut rig = Rig::created(&[]);
+    rig.checkpoint();
+    for value in 0..10 {
+        rig.commands(&[&format!("put a {value}")]);
+    }
+    let own = head(&rig, 5);
+    rule_at(&mut rig, 5, own, finding);
+    rig
+}
+
+#[test]
+fn an_undecided_replica_recomputes_its_heads_after_a_restart_without_resuming() {
+    let mut rig = stopped_after_a_checkpoint(Finding::Undecided);
+    let heads = |rig: &Rig| (2..=13).map(|index| head(rig, index)).collect::<Vec<_>>();
+    let before = heads(&rig);
+    rig.append_commands(&[("put a late", None)]);
+    let snapshot = rig.last_snapshot().unwrap();
+    rig.reports = vec![Report::Progress(Progress::Checkpointed(snapshot))];
+
+    rig.restart();
+
+    assert_eq!(heads(&rig), before);
+    let status = rig.status();
+    assert_eq!((status.applied, status.memory_bytes), (12, 0));
+    let has_resumed = |report| matches!(report, &Report::Progress(Progress::Applied(_)));
+    assert!(!rig.reports.iter().any(has_resumed));
+}
+
+#[test]
+fn an_undecided_replica_recomputes_the_head_at_a_portable_snapshot_after_a_restart() {
+    let (mut rig, _) = quarantined(Finding::Undecided);
+    let before = head(&rig, 3);
+    rig.restart();
+    assert!(before.is_some());
+    assert_eq!(head(&rig, 3), before);
+}
+
+#[test]
+fn an_outvoted_replica_replays_nothing_after_a_restart() {
+    let mut rig = stopped_after_a_checkpoint(Finding::Outvoted(None));
+    rig.restart();
+    assert_eq!(rig.status().applied, 2);
+}
+
+#[test]
+fn an_undecided_replica_votes_with_the_chain_that_lacks_a_skipped_entry() {
+    let mut rig = stopped_after_a_checkpoint(Finding::Undecided);
+    let before = head(&rig, 5);
+
+    rig.host(Body::Skip { index: 4 });
+
+    let report = |rig: &Rig| rig.worker.published().testimony(5).unwrap();
+    assert_ne!(report(&rig).head, before);
+    assert_eq!(
+        report(&rig),
+        ChainReport {
+            applied: 12,
+            quarantine: rig.status().quarantine(),
+            ..report(&rig.twin())
+        }
     );
 }
 

@@ -258,7 +258,11 @@ impl Rig {
             snapshot,
         };
         self.log.compact(floor.last.index);
+        let quarantine = self.status().quarantine();
         self.worker = Worker::new(GROUP, self.context.clone(), &floor);
+        if let Some(quarantine) = quarantine {
+            self.worker.resume_quarantine(quarantine);
+        }
         self.reader = Self::reader_of(&self.context, &self.worker);
         let through = self.log.last();
         self.worker.push(Task::Apply { through });

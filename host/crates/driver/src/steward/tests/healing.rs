@@ -8,6 +8,7 @@ use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 use super::rig::*;
 use crate::SnapshotRef;
 use crate::directory::DirectoryCommand;
+use crate::divergence::{ChainVerdict, Finding, Quarantine};
 use crate::fsm::WorkerState;
 use crate::steward::{Fetch, Peer, ReconcileAction, ReconcileTask};
 
@@ -128,6 +129,22 @@ fn a_worker_without_room_tries_again_now_and_then() {
     assert_eq!(rig.turn(), [ReconcileAction::Retry(GROUP)]);
     assert_eq!(rig.after(999), []);
     assert_eq!(rig.after(1), [ReconcileAction::Retry(GROUP)]);
+}
+
+#[test]
+fn an_undecided_replica_retries_the_work_that_its_vote_needs() {
+    let mut rig = damaged();
+    let quarantine = Quarantine {
+        ruling: ChainVerdict {
+            index: 70,
+            own: None,
+            finding: Finding::Undecided,
+        },
+        through: 70,
+        skipped: 0,
+    };
+    rig.worker(9, WorkerState::Quarantined(quarantine));
+    assert_eq!(rig.turn(), [ReconcileAction::Retry(GROUP)]);
 }
 
 #[test]
