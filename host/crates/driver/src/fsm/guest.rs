@@ -514,7 +514,12 @@ impl Guest {
         self.published.withdraw();
         let frozen = self.require_live("freeze").and_then(Instance::freeze);
         (self.frozen, self.unfrozen) = (frozen.clone().ok(), Backlog::default());
-        self.publish(at, WorkerState::Running);
+        // A quarantined replica takes images while it replays its log, and must not appear to be running meanwhile.
+        let quarantine = self.published.quarantine();
+        self.publish(
+            at,
+            quarantine.map_or(WorkerState::Running, WorkerState::Quarantined),
+        );
         frozen.map(|frozen| frozen.image)
     }
 

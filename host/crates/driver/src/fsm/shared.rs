@@ -19,7 +19,7 @@ use super::lock::locked;
 use super::options::KEPT_TIMER_FAILURES;
 use super::status::WorkerState;
 use super::verdict::CallRecords;
-use crate::divergence::ChainReport;
+use crate::divergence::{ChainReport, Quarantine};
 use crate::events::Feed;
 use crate::links::LinkView;
 
@@ -244,6 +244,13 @@ impl Published {
     /// Last applied index that a reader can reach.
     pub fn applied(&self) -> Index {
         self.with(|shared| shared.applied)
+    }
+
+    pub(super) fn quarantine(&self) -> Option<Quarantine> {
+        self.with(|shared| match shared.state {
+            WorkerState::Quarantined(quarantine) => Some(quarantine),
+            _ => None,
+        })
     }
 
     /// Returns the replica's report for a chain comparison at `index`, or `None` if the fsm is retired.

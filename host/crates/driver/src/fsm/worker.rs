@@ -143,7 +143,9 @@ impl Worker {
                 self.outbox.report(Report::Answer { waiter, answer });
             }
             (Task::Retry, None) => self.waiting = None,
-            (Task::Retry, Some(_)) => {}
+            (Task::Retry, Some(_)) => {
+                self.waiting.take_if(|wait| matches!(wait, Wait::Room(_)));
+            }
             (Task::PluginArrived { plugin }, _) => {
                 self.waiting.take_if(|wait| *wait == Wait::Plugin(plugin));
             }
@@ -283,7 +285,7 @@ impl Worker {
     /// Does one round of work, and returns true if more is ready.
     fn advance(&mut self, budget: usize) -> Result<bool, StopReason> {
         if !self.try_leave_quarantine()? {
-            return Ok(self.prepare_chain_report(budget));
+            return self.prepare_chain_report(budget);
         }
         let idle_task = self.idle_task.take();
         self.install_pending_snapshot()?;

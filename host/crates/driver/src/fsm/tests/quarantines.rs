@@ -106,6 +106,7 @@ fn a_save_that_failed_during_a_quarantine_is_repeated_afterwards() {
     rig.snapshots.set_full(false);
 
     rule_at(&mut rig, index, None, Finding::Right);
+    rig.tell(Task::Retry);
 
     let status = rig.status();
     assert_eq!(
@@ -122,12 +123,33 @@ fn a_save_that_failed_during_a_quarantine_is_repeated_once_there_is_disk_space()
     rig.tell(Task::Saved);
     rig.tell(Task::Retry);
     assert_eq!(head(&rig, index), None);
+    assert!(rig.reports.contains(&Report::Progress(Progress::NoRoom)));
 
     rig.snapshots.set_full(false);
     rig.tell(Task::Retry);
 
-    assert!(head(&rig, index).is_some());
-    assert!(rig.status().quarantine().is_some());
+    let own = head(&rig, index);
+    assert!(own.is_some() && rig.status().quarantine().is_some());
+    rule_at(&mut rig, index, own, Finding::Right);
+    assert_eq!(rig.status().state, WorkerState::Running);
+}
+
+#[test]
+fn a_replica_that_takes_an_image_during_a_replay_still_reports_its_quarantine() {
+    let (mut rig, index) = undecided_while_saving();
+    let applier = rig.worker.applier();
+    applier.rebuild_instance().unwrap();
+    applier
+        .guest_mut()
+        .live_mut()
+        .unwrap()
+        .advance_to(index + 1, 0);
+
+    // The run that takes the image publishes the worker's state again only when it ends.
+    applier.guest_mut().freeze().unwrap();
+
+    let report = rig.worker.published().testimony(index).unwrap();
+    assert!(report.quarantine.is_some());
 }
 
 #[test]

@@ -60,16 +60,13 @@ impl Worker {
     /// dispute. Returns true if more work is ready.
     ///
     /// A restart erases the heads, and the head at a checkpoint is known only once the image is saved.
-    pub(super) fn prepare_chain_report(&mut self, budget: usize) -> bool {
+    pub(super) fn prepare_chain_report(&mut self, budget: usize) -> Result<bool, StopReason> {
         let Some(quarantine) = self.quarantine.filter(|current| !current.is_outvoted()) else {
-            return false;
+            return Ok(false);
         };
-        // A failed step is repeated at the next run. If it still fails after the quarantine, it is reported then.
-        let more = self
-            .recompute_heads(quarantine.through, budget)
-            .unwrap_or(false);
+        let more = self.recompute_heads(quarantine.through, budget);
         self.applier.clear_stuck();
-        if !more {
+        if !matches!(more, Ok(true)) {
             self.applier.guest_mut().unload();
         }
         more
@@ -84,12 +81,14 @@ impl Worker {
             return Ok(true);
         }
         self.applier.take_saved(&mut self.outbox)?;
+        if self.waiting.is_some() {
+            return Ok(false);
+        }
         if self.applier.snapshots().saver().has_failed() {
             self.applier.save_all(&mut self.outbox)?;
         }
         let (applied, last) = (self.applier.applied(), self.last_to_apply().min(through));
-        let lacks_heads = applied < last || self.applier.replicated().is_unlinked();
-        if !lacks_heads || self.waiting.is_some() {
+        if applied == last && !self.applier.replicated().is_unlinked() {
             return Ok(false);
         }
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
