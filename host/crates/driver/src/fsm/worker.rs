@@ -143,9 +143,9 @@ impl Worker {
                 self.outbox.report(Report::Answer { waiter, answer });
             }
             (Task::Retry, None) => self.waiting = None,
-            (Task::Retry, Some(_)) => {
-                self.waiting.take_if(|wait| matches!(wait, Wait::Room(_)));
-            }
+            // An undecided replica retries even after a halt, because no other replica would send it a snapshot.
+            (Task::Retry, Some(_)) if self.undecided().is_some() => self.waiting = None,
+            (Task::Retry, Some(_)) => {}
             (Task::PluginArrived { plugin }, _) => {
                 self.waiting.take_if(|wait| *wait == Wait::Plugin(plugin));
             }

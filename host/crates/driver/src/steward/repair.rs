@@ -171,7 +171,7 @@ impl WorkerRepair {
                     at_least: quarantine.through + 1,
                 }]
             }
-            // An undecided replica may need disk space or memory before it can report its chain head.
+            // A failure, such as a full disk, may have kept an undecided replica from computing its chain head.
             WorkerState::Quarantined(_) => return vec![ReconcileAction::Retry(group)],
             WorkerState::Halted { .. } => vec![Fetch::Snapshot {
                 group,

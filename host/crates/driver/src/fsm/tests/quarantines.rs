@@ -106,7 +106,6 @@ fn a_save_that_failed_during_a_quarantine_is_repeated_afterwards() {
     rig.snapshots.set_full(false);
 
     rule_at(&mut rig, index, None, Finding::Right);
-    rig.tell(Task::Retry);
 
     let status = rig.status();
     assert_eq!(
@@ -213,6 +212,34 @@ fn an_undecided_replica_recomputes_the_head_at_a_portable_snapshot_after_a_resta
     rig.restart();
     assert!(before.is_some());
     assert_eq!(head(&rig, 3), before);
+}
+
+#[test]
+fn an_undecided_replica_repeats_a_replay_that_has_failed() {
+    let mut rig = stopped_after_a_checkpoint(Finding::Undecided);
+    let (before, plugin) = (head(&rig, 12), spec(&[]).plugin);
+    rig.machines.set_present(plugin, false);
+    rig.restart();
+    assert_eq!(head(&rig, 12), None);
+
+    rig.machines.set_present(plugin, true);
+    rig.tell(Task::Retry);
+
+    assert_eq!(head(&rig, 12), before);
+}
+
+#[test]
+fn a_halted_replica_offers_its_entry_for_skipping_again_after_a_quarantine() {
+    let mut rig = Rig::created(&[]);
+    rig.commands(&["put a 1"]);
+    rig.commands(&["host-fault"]);
+    let own = head(&rig, 2);
+    rule(&mut rig, own, Finding::Undecided);
+    assert_eq!(rig.status().stuck, None);
+
+    rule(&mut rig, own, Finding::Right);
+
+    assert_eq!(rig.status().stuck, Some(3));
 }
 
 #[test]

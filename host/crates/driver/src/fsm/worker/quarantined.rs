@@ -27,9 +27,17 @@ impl Worker {
             .and_then(|chain_report| quarantine::change(self.quarantine, ruling, &chain_report))
         {
             Some(Change::Enter(quarantine)) => self.enter_quarantine(quarantine),
-            Some(Change::Lift) => self.quarantine = None,
-            None => {}
+            // Repeat any step that has failed, so that an entry that still blocks the worker can be skipped.
+            Some(Change::Lift) if self.quarantine.is_some() => {
+                (self.quarantine, self.waiting) = (None, None);
+            }
+            Some(Change::Lift) | None => {}
         }
+    }
+
+    /// Returns the quarantine if the replica's state may still turn out to be the correct one.
+    pub(super) fn undecided(&self) -> Option<Quarantine> {
+        self.quarantine.filter(|current| !current.is_outvoted())
     }
 
     fn enter_quarantine(&mut self, quarantine: Quarantine) {
@@ -61,7 +69,7 @@ impl Worker {
     ///
     /// A restart erases the heads, and the head at a checkpoint is known only once the image is saved.
     pub(super) fn prepare_chain_report(&mut self, budget: usize) -> Result<bool, StopReason> {
-        let Some(quarantine) = self.quarantine.filter(|current| !current.is_outvoted()) else {
+        let Some(quarantine) = self.undecided() else {
             return Ok(false);
         };
         let more = self.recompute_heads(quarantine.through, budget);
