@@ -6,10 +6,10 @@
 
 use coracle_proto::Index;
 
-use super::Worker;
 use crate::divergence::{ChainVerdict, Quarantine};
 use crate::fsm::quarantine::{self, Change};
 use crate::fsm::stop::StopReason;
+use crate::fsm::worker::Worker;
 use crate::task::Progress;
 
 impl Worker {
