@@ -284,7 +284,7 @@ impl World {
             .all(|status| status.quarantine().is_none() && status.chain == all[0].chain)
     }
 
-    fn status_of(&self, node: NodeId, group: GroupId) -> Option<WorkerStatus> {
+    pub(super) fn status_of(&self, node: NodeId, group: GroupId) -> Option<WorkerStatus> {
         let running = self.processes.get(&node)?.running.as_ref()?;
         Some(running.workers.get(&group)?.status())
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_driver::Event;
-use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_driver::fsm::{Worker, WorkerState, WorkerStatus};
 use coracle_driver::payload::Body;
 use coracle_driver::task::Command;
 use coracle_proto::{GroupId, Index, NodeId, Role};
@@ -114,6 +114,9 @@ impl World {
         let Some((leader, status)) = self.leading(group) else {
             return;
         };
+        if status.quarantine().is_some() && self.transfer_to_halted_voter(leader, group) {
+            return;
+        }
         let halted = matches!(status.state, WorkerState::Halted { .. });
         let fetches = matches!(
             status.state,
@@ -150,7 +153,26 @@ impl World {
         }
     }
 
-    /// Returns whether the operator may skip an entry, which requires every responding replica to be halted there.
+    /// Asks a quarantined leader to transfer its leadership to a halted voter, and returns false if no voter is halted.
+    /// A quarantined replica can neither skip an entry nor save a snapshot for the others.
+    fn transfer_to_halted_voter(&mut self, leader: NodeId, group: GroupId) -> bool {
+        let configuration = self.invariants.configuration(group);
+        let is_halted = |node: &NodeId| {
+            self.status_of(*node, group)
+                .is_some_and(|status| matches!(status.state, WorkerState::Halted { .. }))
+        };
+        let voters = configuration.voters.iter();
+        let to = voters.map(|voter| voter.node).find(is_halted);
+        if to.is_some() {
+            self.count("transfers to a halted voter");
+            let waiter = self.waiter(Purpose::Group(group));
+            self.tell(leader, Event::Transfer { group, to, waiter });
+        }
+        to.is_some()
+    }
+
+    /// Returns whether the operator may skip an entry, which requires every responding replica to be halted there or
+    /// outvoted before the entry.
     ///
     /// An unresponsive node may have applied the entry, so client commands are not skipped without that node. A
     /// replica cannot undo an entry in its snapshot, so such an entry is not skipped if arbitrary membership changes
@@ -169,9 +191,10 @@ impl World {
             let running = process.and_then(|process| process.running.as_ref());
             let worker = running.and_then(|running| running.workers.get(&group));
             let reached = node == leader || self.reaches(leader, node);
-            match worker.filter(|_| reached) {
-                Some(worker) if worker.status().snapshot_has_skipped_entry => harmless,
-                Some(worker) => worker.status().stuck == Some(index),
+            match worker.filter(|_| reached).map(Worker::status) {
+                Some(status) if status.snapshot_has_skipped_entry => harmless,
+                Some(status) if is_outvoted_before(&status, index) => true,
+                Some(status) => status.stuck == Some(index),
                 None => harmless || process.is_none_or(|process| !process.lives_on()),
             }
         };
@@ -197,4 +220,10 @@ impl World {
         let mut workers = running.filter_map(|running| running.workers.get(&group));
         workers.any(|worker| matches!(worker.status().state, WorkerState::Halted { .. }))
     }
+}
+
+/// Returns true if a replica has not applied the entry at `index` and never will, because it must discard its state.
+fn is_outvoted_before(status: &WorkerStatus, index: Index) -> bool {
+    let quarantine = status.quarantine();
+    quarantine.is_some_and(|quarantine| quarantine.is_outvoted() && quarantine.through < index)
 }
