@@ -18,13 +18,16 @@ pub enum NotTrusted {
     /// No replica is quarantined.
     #[error("no reachable replica is quarantined")]
     Undisputed,
-    /// The chosen node lacks entries that others have applied, and may have only in their snapshots.
+    /// The chosen node lacks entries that other voters have applied, and may have only in their snapshots.
     #[error(
         "{0} lacks entries that other replicas have applied: wait a moment, or choose another node"
     )]
     Behind(NodeId),
     /// Another replica is still running, so clients may have seen later results.
-    #[error("the fsm is still running on {0}, so a stopped replica cannot be trusted")]
+    #[error(
+        "the fsm is still running on {0}, so a stopped replica cannot be trusted; if the replica on {0} is halted \
+         or waiting and cannot be repaired, stop that node and try again"
+    )]
     Overtaken(NodeId),
 }
 
@@ -105,18 +108,23 @@ pub fn trust(
         .filter_map(|report| Some(report.quarantine?.ruling.index))
         .min();
     let disputed = disputed.ok_or(NotTrusted::Undisputed)?;
-    let is_running =
-        |report: &ChainReport| report.quarantine.is_none() && report.applied >= disputed;
+    // Learners are left out because they cannot be chosen, so at least one voter is never behind.
+    let furthest = voters
+        .clone()
+        .filter_map(|(_, report)| Some(report.quarantine?.through))
+        .max();
+    let is_behind = |report: &ChainReport| furthest.is_some_and(|last| report.committed < last);
+    // A replica that is behind may need a snapshot, which no quarantined replica sends. Such a replica cannot continue
+    // the fsm, and must not prevent the choice of another replica.
+    let is_running = |report: &ChainReport| {
+        report.quarantine.is_none() && report.applied >= disputed && !is_behind(report)
+    };
     if let Some((other, _)) =
         voters.find(|(_, report)| !is_running(chosen_report) && is_running(report))
     {
         return Err(NotTrusted::Overtaken(other));
     }
-    if reports
-        .values()
-        .filter_map(|report| report.quarantine)
-        .any(|quarantine| quarantine.through > chosen_report.committed)
-    {
+    if is_behind(chosen_report) {
         return Err(NotTrusted::Behind(chosen));
     }
     let mut verdicts = collect_verdicts(0, reports, |node, report| match report.quarantine? {

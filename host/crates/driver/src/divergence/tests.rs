@@ -127,6 +127,38 @@ fn an_operator_may_choose_any_replica_that_no_other_has_overtaken() {
     assert_eq!(choose("aaa"), Err(NotTrusted::Undisputed));
 }
 
+/// Makes a quarantined replica the only one that has applied the entry after `INDEX`.
+fn advance(reports: &mut ChainReports, node: u64) {
+    let report = reports.get_mut(&NodeId(node)).unwrap();
+    (report.applied, report.committed) = (INDEX + 1, INDEX + 1);
+    report.quarantine.as_mut().unwrap().through = INDEX + 1;
+}
+
+#[test]
+fn a_running_replica_that_lacks_entries_does_not_prevent_a_choice() {
+    let mut reports = reports("ABa");
+    advance(&mut reports, 1);
+    let choose = |node, reports: &_| trust(NodeId(node), &voters(3), reports).map(short);
+
+    assert_eq!(choose(3, &reports), Err(NotTrusted::Behind(NodeId(3))));
+    assert_eq!(choose(1, &reports).unwrap(), "n2 out, n1 right");
+
+    // A replica that has the entries, and is only slow to apply them, can continue the fsm.
+    reports.get_mut(&NodeId(3)).unwrap().committed = INDEX + 1;
+    assert_eq!(choose(1, &reports), Err(NotTrusted::Overtaken(NodeId(3))));
+    assert_eq!(choose(3, &reports).unwrap(), "n1 out, n2 out");
+}
+
+#[test]
+fn a_learner_that_is_ahead_of_every_voter_does_not_prevent_a_choice() {
+    let mut reports = reports("ABC");
+    advance(&mut reports, 3);
+
+    let verdicts = trust(NodeId(1), &voters(2), &reports).map(short);
+
+    assert_eq!(verdicts.unwrap(), "n2 out, n3 out, n1 right");
+}
+
 #[test]
 fn a_snapshot_is_confirmed_by_a_majority_or_by_all_available_voters() {
     use Confirmation::{Confirmed, Pending, Refuted};

@@ -8,6 +8,7 @@ use coracle_proto::{
     TransferOutcome,
 };
 
+use super::availability::Availability;
 use super::propose::ProposalResult;
 use super::replica::Replica;
 use super::{Group, Turn, not_applied};
@@ -165,7 +166,12 @@ impl Group {
         change: ConfigurationChange,
         waiter: WaiterId,
     ) {
-        if self.replica.health.is_stopped() {
+        // A quarantined leader cannot send a new voter a snapshot, and might remove the only correct replica. An empty
+        // change only completes an earlier change.
+        let is_disputed = self.replica.health.availability == Availability::Quarantined
+            && self.replica.leads()
+            && !change.changes.is_empty();
+        if self.replica.health.is_stopped() || is_disputed {
             let reason = self.replica.health.reason.clone();
             turn.refuse(waiter, NotApplied::Unavailable { reason });
             return;

@@ -6,6 +6,7 @@ use coracle_proto::{
 };
 
 use super::rig::*;
+use crate::divergence::{ChainVerdict, Finding, Quarantine};
 use crate::node::{Event, Outbox};
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Progress, Task, WaiterId};
@@ -103,6 +104,30 @@ fn a_transfer_is_answered_with_the_new_leader() {
     let out = bench.turn([said(2, heartbeat)]);
     let leader = replica(2);
     assert_eq!(out.answers, [(WaiterId(1), Answer::Transferred { leader })]);
+}
+
+#[test]
+fn a_quarantined_leader_changes_no_members_until_it_resumes() {
+    let mut bench = Bench::leading();
+    let quarantine = Quarantine {
+        ruling: ChainVerdict {
+            index: 1,
+            own: None,
+            finding: Finding::Undecided,
+        },
+        through: 1,
+        skipped: 0,
+    };
+    let add_learner = |waiter| change(waiter, coracle_proto::Change::Learner(NodeId(4)));
+
+    let out = bench.turn([worker(Progress::Quarantined(quarantine)), add_learner(1)]);
+
+    let reason = quarantine.to_string();
+    let refusal = refused(NotApplied::Unavailable { reason });
+    assert_eq!(out.answers, [(WaiterId(1), refusal)]);
+    let out = bench.turn([applied(1), add_learner(2)]);
+    let changed = Answer::Changed { index: 2 };
+    assert_eq!(bench.persist(&out).answers, [(WaiterId(2), changed)]);
 }
 
 #[test]
