@@ -320,6 +320,7 @@ impl Process {
         for (group, worker) in &mut running.workers {
             if let Some(quarantine) = self.quarantines.get(group) {
                 worker.resume_quarantine(*quarantine);
+                running.inbox.extend(worker.quarantine_event());
             }
         }
         self.running = Some(running);

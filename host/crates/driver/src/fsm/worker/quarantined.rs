@@ -6,6 +6,7 @@
 
 use coracle_proto::Index;
 
+use crate::Event;
 use crate::divergence::{ChainVerdict, Quarantine};
 use crate::fsm::quarantine::{self, Change};
 use crate::fsm::stop::StopReason;
@@ -13,12 +14,24 @@ use crate::fsm::worker::Worker;
 use crate::task::Progress;
 
 impl Worker {
-    /// Resumes a quarantine from before a restart, unless the floor's snapshot ends it.
+    /// Resumes a quarantine from before a restart, unless the floor's snapshot ends it. The host must then pass
+    /// [`quarantine_event`](Self::quarantine_event) to the node before the node's first turn.
     pub fn resume_quarantine(&mut self, quarantine: Quarantine) {
         let snapshot = self.pending_snapshot.as_ref();
         if snapshot.is_none_or(|snapshot| snapshot.last.index <= quarantine.through) {
             self.enter_quarantine(quarantine);
         }
+    }
+
+    /// Returns the event that tells the node about this worker's quarantine, if any.
+    ///
+    /// The worker reports the quarantine itself only after its first run, which may spend minutes on loading the state.
+    /// A node that became the leader meanwhile would send the disputed state to other replicas.
+    pub fn quarantine_event(&self) -> Option<Event> {
+        Some(Event::Worker {
+            group: self.status().group,
+            progress: Progress::Quarantined(self.quarantine?),
+        })
     }
 
     pub(super) fn on_chain_verdict(&mut self, ruling: ChainVerdict) {

@@ -130,6 +130,9 @@ impl WorkerActor {
         if let Some(quarantine) = reports.quarantines.take(group) {
             worker.resume_quarantine(quarantine);
         }
+        if let Some(event) = worker.quarantine_event() {
+            reports.inbox.push(event);
+        }
         if let Some(&(index, _)) = reports.skip_holds.list().get(&group) {
             worker.push(Task::Hold {
                 waiter: RESUMED_HOLD,
