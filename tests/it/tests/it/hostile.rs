@@ -243,6 +243,46 @@ fn skip_two_entries_in_the_snapshot_of_node_3(leader: u64) {
 }
 
 #[test]
+fn an_entry_is_skipped_while_an_outvoted_replica_is_the_leader() {
+    let mut cluster = Cluster::start_with(3, "\n[limits]\nguest_memory_bytes = 120_000_000\n");
+    cluster.create_fsm("h", "hostile", &[]);
+    cluster.coracle_ok(&["apply", "h", "ok"]);
+    let apply = cluster.coracle(&["apply", "h", "alloc", "--timeout", "3s"]);
+    assert!(!apply.status.success());
+    let stuck = |id| {
+        let status = cluster.fsm_status(id, "h")?;
+        status.stuck_index.ok_or(format!("{status:?}"))
+    };
+    let index = eventually("every node to stall", || {
+        stuck(1).and(stuck(2)).and(stuck(3))
+    });
+    // The stalled replicas cannot take the snapshot that would repair node 3.
+    let group = cluster.fsm_status(3, "h").unwrap().group;
+    cluster.kill(3);
+    let quarantine = serde_json::json!({
+        "ruling": {"index": index - 1, "own": null, "finding": {"Outvoted": null}},
+        "through": index - 1,
+        "skipped": 0,
+    });
+    let folder = cluster.data(3).join("diverged");
+    std::fs::create_dir_all(&folder).unwrap();
+    let file = folder.join(format!("g{group}.quarantine"));
+    std::fs::write(file, quarantine.to_string()).unwrap();
+    cluster.start_node(3);
+    eventually("node 3 to lead in quarantine", || {
+        let state = cluster.fsm_status(3, "h")?.state;
+        cluster.coracle(&["leader", "transfer", "n3", "--fsm", "h"]);
+        let is_ready = state == FsmState::Quarantined && cluster.wait_for_fsm_leader("h") == 3;
+        is_ready.then_some(()).ok_or(state.to_string())
+    });
+
+    cluster.coracle_ok(&["fsm", "skip", "h", "--index", &index.to_string(), "--force"]);
+
+    cluster.converged_chain("h");
+    assert_eq!(cluster.coracle_ok(&["query", "h", "count"]).trim(), "1");
+}
+
+#[test]
 fn a_replica_that_restarts_during_a_skip_holds_until_the_skip_is_ruled_out() {
     const LIMIT: &str = "guest_memory_bytes = 120_000_000";
     let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));

@@ -93,7 +93,7 @@ impl Skips {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         self.replicas.check_leads(group)?;
-        self.hand_over_if_halted(group, index, deadline).await?;
+        self.hand_over_if_unusable(group, index, deadline).await?;
         self.check_stalled_at(group, index)?;
         // `force` tolerates a failure to record the hold, because a full disk may be the very reason for the skip.
         if let Err(failure) = self.record_hold(group, index).await
@@ -120,18 +120,23 @@ impl Skips {
         Ok(skipped)
     }
 
-    /// Transfers the leadership and returns a retryable failure if an earlier forced skip has halted the local replica.
+    /// Transfers the leadership and returns a retryable failure if the local replica must discard its state, because
+    /// an earlier forced skip has halted the replica or because the replica has diverged from the majority.
+    ///
     /// The replica that proposes a skip must keep a usable state, because the others may have to fetch that state.
-    async fn hand_over_if_halted(
+    async fn hand_over_if_unusable(
         &self,
         group: GroupId,
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let status = self.cluster.workers.get(group);
-        if !status.is_some_and(|status| status.snapshot_has_skipped_entry) {
-            return Ok(());
-        }
+        let cause = match self.cluster.workers.get(group) {
+            Some(status) if status.snapshot_has_skipped_entry => "is halted after an earlier skip",
+            Some(status) if status.quarantine().is_some_and(|kept| kept.is_outvoted()) => {
+                "is quarantined"
+            }
+            _ => return Ok(()),
+        };
         let to = None;
         let transfer = self
             .inbox
@@ -141,7 +146,7 @@ impl Skips {
             Err(failure) => format!("could not transfer its leadership: {failure}"),
         };
         let text = format!(
-            "cannot skip entry {index}: {} is halted after an earlier skip, and {progress}",
+            "cannot skip entry {index}: {} {cause}, and {progress}",
             self.node
         );
         Err(Failure::not_applied(Code::Unavailable, text))
