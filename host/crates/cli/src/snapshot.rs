@@ -35,7 +35,7 @@ pub(super) struct Snapshot {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Take a snapshot on every node now, and print the last log index in it
+    /// Take a snapshot now, and print its last log index once the leader has saved it
     Take {
         /// The name of the fsm
         fsm: String,
