@@ -263,9 +263,12 @@ impl World {
     /// Records that a replica may send a snapshot. If a quarantined replica sends one, a correct replica will be
     /// outvoted.
     pub(super) fn may_give(&mut self, node: NodeId, group: GroupId) {
+        // A verdict that the worker has received but not yet reported is, for the node, still in transit.
+        let is_reported = self.is_quarantined(node, group)
+            && self.processes[&node].quarantines.contains_key(&group);
         if self.divergence.flawed.contains(&node)
             && self.divergence.may_be_in(group)
-            && !self.is_quarantined(node, group)
+            && !is_reported
         {
             self.divergence.spread.insert(group);
         }
