@@ -9,9 +9,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_driver::divergence::{
-    ChainReports, ChainVerdict, Finding, compared_nodes, judge, trust,
+    ChainReports, ChainVerdict, Finding, NotTrusted, compared_nodes, judge, trust,
 };
-use coracle_driver::fsm::WorkerStatus;
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Command, Task};
 use coracle_driver::{Event, Proposal};
@@ -30,6 +30,8 @@ const LOST_PER_MILLE: u64 = 200;
 const MAX_DELAY: u64 = 600 * MS;
 /// The number of rounds between operator checks after the fault phase.
 const OPERATOR_ROUNDS: u64 = 40;
+/// How long the operator stops a node whose replica has lost its state, in nanoseconds.
+const STOP_TIME: u64 = 1000 * MS;
 
 /// The divergence of a run.
 #[derive(Debug, Default)]
@@ -202,7 +204,20 @@ impl World {
         if !self.healed || !self.divergence.rounds.is_multiple_of(OPERATOR_ROUNDS) {
             return;
         }
-        let said = self.hear(at, group, 0, configuration);
+        let mut said = self.hear(at, group, 0, configuration);
+        let lost = said
+            .keys()
+            .find_map(|node| match trust(*node, configuration, &said) {
+                Err(NotTrusted::Overtaken(other)) if self.awaits_snapshot(other, group) => {
+                    Some(other)
+                }
+                _ => None,
+            });
+        // The refusal tells the operator to stop such a node and try again.
+        if let Some(node) = lost {
+            self.stop(node, false, STOP_TIME);
+            said.remove(&node);
+        }
         // Choose a different replica each time, because the previous one may have lost its snapshot.
         let nodes = said
             .keys()
@@ -216,6 +231,11 @@ impl World {
             self.divergence.spread.insert(group);
             self.push(node, group, Task::Rule(ruling));
         }
+    }
+
+    fn awaits_snapshot(&self, node: NodeId, group: GroupId) -> bool {
+        self.status_of(node, group)
+            .is_some_and(|status| matches!(status.state, WorkerState::WaitingForSnapshot { .. }))
     }
 
     /// Keeps a worker's quarantine across restarts, as a host does.

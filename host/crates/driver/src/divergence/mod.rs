@@ -39,7 +39,7 @@ pub use judge::{NotTrusted, compared_nodes, judge, trust};
 pub struct ChainReport {
     /// The chain head at that index, if known.
     pub head: Option<Digest>,
-    /// The replica's last applied entry, or 0 if the replica has lost its state.
+    /// The replica's last applied entry.
     pub applied: Index,
     /// The last entry that the replica could apply.
     pub committed: Index,

@@ -268,15 +268,9 @@ impl Published {
             let kept = quarantine
                 .filter(|kept| kept.ruling.index == index && kept.skipped == skipped)
                 .and_then(|quarantine| quarantine.ruling.own);
-            let applied = match shared.state {
-                WorkerState::Quarantined(quarantine) => quarantine.through,
-                // A replica that has lost its state must not count as running, or no other could be trusted.
-                WorkerState::WaitingForSnapshot { image: None, .. } => 0,
-                _ => shared.applied,
-            };
             Some(ChainReport {
                 head: kept.or_else(|| shared.chain_history.head_at(index)),
-                applied,
+                applied: quarantine.map_or(shared.applied, |quarantine| quarantine.through),
                 // After a restart, there may be no leader that can establish the commit index.
                 committed: shared
                     .committed

@@ -20,6 +20,10 @@ fn play(plan: Plan, flawed: u32, is_silent: bool) -> Summary {
 }
 
 /// Runs seeds with `flawed` flawed nodes, and returns the event counts.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the variables only select the seeds"
+)]
 fn sweep(flawed: u32, is_silent: bool) -> BTreeMap<&'static str, u64> {
     let setting = |name, default| {
         std::env::var(name).map_or(default, |value| value.parse().expect("a whole number"))

@@ -118,7 +118,7 @@ fn a_quarantined_leader_changes_no_members_until_it_resumes() {
         through: 1,
         skipped: 0,
     };
-    let add_learner = |waiter| change(waiter, coracle_proto::Change::Learner(NodeId(4)));
+    let add_learner = |waiter| change(waiter, Change::Learner(NodeId(4)));
 
     let out = bench.turn([worker(Progress::Quarantined(quarantine)), add_learner(1)]);
 
