@@ -206,7 +206,7 @@ impl Trust {
             return console::json(&trusted);
         }
         console::message(&format!(
-            "fsm {} continues with the state of n{node}",
+            "the state of fsm {} on n{node} is now authoritative; `coracle status` shows when the fsm runs again",
             self.name
         ));
         Ok(())
