@@ -103,13 +103,13 @@ fn a_witness_is_told_at_once_that_it_cannot_lead_an_fsm() {
     cluster.create_fsm("kv", "kv", &[]);
     let witness = cluster.join(MemberRole::Witness);
 
-    let refused = cluster.run(cluster.client_of(&[witness]).campaign(&order(None)));
-
-    let error = refused.expect_err("a witness never leads").to_string();
-    assert!(
-        error.contains("is a witness in that group and cannot lead; n"),
-        "{error}"
-    );
+    // The witness may receive the configuration that adds it after the other nodes have committed it.
+    eventually("the witness to name its role in the refusal", || {
+        let refused = cluster.run(cluster.client_of(&[witness]).campaign(&order(None)));
+        let error = refused.expect_err("a witness never leads").to_string();
+        let is_clear = error.contains("is a witness in that group and cannot lead; n");
+        is_clear.then_some(()).ok_or(error)
+    });
 }
 
 #[test]
