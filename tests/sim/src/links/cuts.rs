@@ -23,6 +23,8 @@ pub(super) struct Saved {
     file: File,
     book: Book,
     balance: i64,
+    /// For each fsm, the generation of its newest link to another fsm.
+    last_joined: [Option<u64>; FSMS],
 }
 
 #[derive(Debug, Default)]
@@ -33,8 +35,6 @@ pub(super) struct Restores {
     pub(super) is_uncommitted: [bool; FSMS],
     /// Whether any restore of this run was committed.
     pub(super) has_committed: bool,
-    /// Whether a link was removed after the last snapshot was saved.
-    pub(super) has_outdated_saves: bool,
 }
 
 impl World {
@@ -51,9 +51,12 @@ impl World {
         if self.fsms[fsm].is_frozen() {
             return Ok(());
         }
-        // A backup refuses a cut whose links change between its snapshots. An earlier cut can still be restored.
-        if std::mem::take(&mut self.restores.has_outdated_saves) {
-            self.saved = Default::default();
+        // A backup takes a cut again if one of its fsms has been given a new link. The ends of a new link match those
+        // of a removed link that had delivered nothing, so comparing the ends would not detect the change.
+        let last_joined =
+            std::array::from_fn(|fsm| self.operator.directory.last_joined(group_of(fsm)));
+        for saved in &mut self.saved {
+            saved.take_if(|saved| saved.last_joined != last_joined);
         }
         let reference = &self.fsms[fsm].reference;
         self.saved[fsm] = Some(Saved {
@@ -62,6 +65,7 @@ impl World {
                 .expect("invariant: this disk has no faults"),
             book: self.bank.books[fsm].clone(),
             balance: reference.balance(),
+            last_joined,
         });
         let Some(cut) = self.cut() else {
             self.count("snapshots that are no cut");

@@ -109,7 +109,6 @@ impl World {
         for (link, route) in before.into_iter().enumerate() {
             if route.is_some() && self.operator.route(LINKS[link]).is_none() {
                 self.operator.unlinked.insert(link);
-                self.restores.has_outdated_saves = true;
                 self.count("links removed");
             }
         }

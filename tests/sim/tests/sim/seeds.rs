@@ -106,9 +106,17 @@ fn a_bank_over_links_keeps_every_invariant() {
     let run = |seed| {
         links::run(seed, false).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     };
-    // In the additional seeds, an `Accept` and an `End` from before a restore reach the restored receiver.
-    let seeds = (LINKS_FROM..LINKS_FROM + WITH_LINKS)
-        .chain([LINKS_FROM + 406, LINKS_FROM + 1_486_871_406_108_184]);
+    let additional = [
+        // An `Accept` and an `End` from before a restore reach the restored receiver.
+        406,
+        1_486_871_406_108_184,
+        // A link is created again between the snapshots of its two ends.
+        1_486_871_407_004_468,
+        1_799_161_760_010_775,
+    ];
+    let seeds = (0..WITH_LINKS)
+        .chain(additional)
+        .map(|seed| LINKS_FROM + seed);
     let seen = BTreeSet::from_iter(seeds.flat_map(|seed| run(seed).counts.into_keys()));
     for what in [
         "actions late or doubled",
