@@ -31,6 +31,7 @@ use crate::memory_log::MemoryLog;
 use crate::plan::{MS, Plan, Storage};
 use crate::random::Random;
 use crate::watch::ReconcilerState;
+use crate::world::SkipHold;
 
 /// The share of stopping processes that close their log cleanly.
 const ORDERLY_PER_MILLE: u64 = 300;
@@ -71,6 +72,8 @@ pub(crate) struct Process {
     pub(crate) weak: bool,
     /// The last quarantine of each replica, as a host has it on the disk.
     pub(crate) quarantines: BTreeMap<GroupId, Quarantine>,
+    /// The skips that this node has proposed and that may be undecided, as a host has them on the disk.
+    pub(crate) skip_holds: BTreeMap<GroupId, SkipHold>,
     /// When each plugin was last stored or asked for.
     pub(crate) stored: BTreeMap<Digest, Instant>,
     /// Whether the disk has lost durable data, in which case the node never runs again.
@@ -184,6 +187,7 @@ impl Process {
             plugins: Arc::new(plugins),
             weak: false,
             quarantines: BTreeMap::new(),
+            skip_holds: BTreeMap::new(),
             stored: BTreeMap::new(),
             lost: false,
             joined: founds,
@@ -321,6 +325,9 @@ impl Process {
             if let Some(quarantine) = self.quarantines.get(group) {
                 worker.resume_quarantine(*quarantine);
                 running.inbox.extend(worker.quarantine_event());
+            }
+            if let Some(hold) = self.skip_holds.get(group) {
+                worker.push(hold.resume());
             }
         }
         self.running = Some(running);

@@ -318,6 +318,14 @@ impl World {
         known.filter(|(_, process)| process.lives_on())
     }
 
+    /// Lets the operator supply missing plugins, immediately if the fault phase is over.
+    pub(super) fn note_lost_plugins(&mut self) {
+        self.cluster.lost_plugins = true;
+        if self.healed {
+            self.bring_what_is_lost();
+        }
+    }
+
     /// Has an operator supply the plugins and the certificate authority's key if no node has them any more.
     pub(super) fn bring_what_is_lost(&mut self) {
         if !self.members().any(|(_, process)| process.authority) {

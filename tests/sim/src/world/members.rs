@@ -50,6 +50,16 @@ impl World {
     pub(super) fn end(&mut self, node: NodeId, group: GroupId) -> Check {
         self.count("replicas removed");
         let life = self.life(node);
+        let has_state = |node: NodeId| {
+            let status = self.status_of(node, group);
+            status.is_some_and(|status| status.spec.is_some())
+        };
+        let holders = Vec::from_iter(self.node_ids().into_iter().filter(|node| has_state(*node)));
+        // The reconciler keeps a replica with the state, but a request that bypasses the reconciler may not. The other
+        // replicas must then replay the log, with plugins that the upgraded replica had rightly discarded.
+        if self.plan.faults.members && holders == [node] {
+            self.note_lost_plugins();
+        }
         if let Some(running) = self.running(node) {
             running.workers.remove(&group);
             running.readers.remove(&group);

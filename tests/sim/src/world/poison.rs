@@ -102,6 +102,7 @@ impl World {
 
     /// Checks every fsm for halted replicas. This includes fsms being removed, which must still apply their removal.
     pub(super) fn inspect(&mut self) {
+        self.release_skip_holds();
         let directory = Arc::clone(self.invariants.directory());
         for fsm in directory.fsms.values() {
             self.help(fsm.group);
@@ -124,6 +125,7 @@ impl World {
         );
         match status.stuck {
             Some(index) if self.may_skip(leader, group, index) => {
+                self.record_skip_hold(leader, group, index);
                 let waiter = self.waiter(Purpose::Poison);
                 let event = Event::Skip {
                     group,

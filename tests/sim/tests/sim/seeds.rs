@@ -52,6 +52,16 @@ fn the_second_half_of_the_seeds_keeps_every_invariant() {
 }
 
 #[test]
+fn a_leader_that_restarts_during_a_forced_skip_keeps_a_usable_state() {
+    attempt(1_799_186_330_004_282);
+}
+
+#[test]
+fn an_fsm_without_its_last_state_replays_its_log_once_the_plugins_are_supplied() {
+    attempt(1_799_196_947_001_042);
+}
+
+#[test]
 fn a_few_seeds_with_methods_keep_every_invariant() {
     for seed in METHODS_FROM..METHODS_FROM + QUICK {
         attempt(seed);
