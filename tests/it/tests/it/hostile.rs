@@ -151,13 +151,7 @@ fn a_command_for_which_no_node_has_the_memory_is_skipped_and_the_fsm_goes_on() {
     cluster.coracle_ok(&["apply", "h", "ok"]);
     let apply = ["apply", "h", "alloc", "--key", "alloc", "--timeout", "3s"];
     assert!(!cluster.coracle(&apply).status.success());
-    let stuck = |id| {
-        let status = cluster.fsm_status(id, "h")?;
-        status.stuck_index.ok_or(format!("{status:?}"))
-    };
-    let index = eventually("every node to stand still", || {
-        stuck(1).and(stuck(2)).and(stuck(3))
-    });
+    let index = wait_for_stall(&cluster, &[1, 2, 3]);
     let skip = |index: u64| cluster.coracle(&["fsm", "skip", "h", "--index", &index.to_string()]);
 
     let refused = skip(index + 1);
@@ -192,15 +186,7 @@ fn a_second_skip_succeeds_while_the_replica_that_the_first_skip_halted_is_the_le
 
 /// The node `leader` leads when the second skip is requested.
 fn skip_two_entries_in_the_snapshot_of_node_3(leader: u64) {
-    const LIMIT: &str = "guest_memory_bytes = 120_000_000";
-    let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));
-    cluster.kill(3);
-    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
-    std::fs::write(cluster.config(3), config.replace(LIMIT, "")).unwrap();
-    cluster.start_node(3);
-    cluster.wait_for_node(3);
-    cluster.create_fsm("h", "hostile", &[]);
-    cluster.coracle_ok(&["leader", "transfer", "n3", "--fsm", "h"]);
+    let mut cluster = start_with_more_memory_on_node_3();
     cluster.coracle_ok(&["apply", "h", "ok"]);
     // Only node 3 has the memory to run these commands until they fail.
     for _ in 0..2 {
@@ -249,26 +235,9 @@ fn an_entry_is_skipped_while_an_outvoted_replica_is_the_leader() {
     cluster.coracle_ok(&["apply", "h", "ok"]);
     let apply = cluster.coracle(&["apply", "h", "alloc", "--timeout", "3s"]);
     assert!(!apply.status.success());
-    let stuck = |id| {
-        let status = cluster.fsm_status(id, "h")?;
-        status.stuck_index.ok_or(format!("{status:?}"))
-    };
-    let index = eventually("every node to stall", || {
-        stuck(1).and(stuck(2)).and(stuck(3))
-    });
+    let index = wait_for_stall(&cluster, &[1, 2, 3]);
     // The stalled replicas cannot take the snapshot that would repair node 3.
-    let group = cluster.fsm_status(3, "h").unwrap().group;
-    cluster.kill(3);
-    let quarantine = serde_json::json!({
-        "ruling": {"index": index - 1, "own": null, "finding": {"Outvoted": null}},
-        "through": index - 1,
-        "skipped": 0,
-    });
-    let folder = cluster.data(3).join("diverged");
-    std::fs::create_dir_all(&folder).unwrap();
-    let file = folder.join(format!("g{group}.quarantine"));
-    std::fs::write(file, quarantine.to_string()).unwrap();
-    cluster.start_node(3);
+    restart_node_3_as_outvoted(&mut cluster, index - 1, index - 1);
     eventually("node 3 to lead in quarantine", || {
         let state = cluster.fsm_status(3, "h")?.state;
         cluster.coracle(&["leader", "transfer", "n3", "--fsm", "h"]);
@@ -283,6 +252,99 @@ fn an_entry_is_skipped_while_an_outvoted_replica_is_the_leader() {
 }
 
 #[test]
+fn an_entry_that_only_an_outvoted_replica_has_applied_is_skipped_with_force() {
+    let mut cluster = start_with_more_memory_on_node_3();
+    cluster.coracle_ok(&["apply", "h", "ok"]);
+    let apply = cluster.coracle(&["apply", "h", "alloc"]);
+    assert_eq!(apply.status.code(), Some(9), "{apply:?}");
+    cluster.coracle_ok(&["snapshot", "take", "h"]);
+    let index = wait_for_stall(&cluster, &[1, 2]);
+    let applied = cluster.fsm_status(3, "h").unwrap().applied_index;
+    restart_node_3_as_outvoted(&mut cluster, index - 1, applied);
+    eventually("node 3 to load its state in quarantine", || {
+        let status = cluster.fsm_status(3, "h")?;
+        let is_ready = status.state == FsmState::Quarantined && status.applied_index >= index;
+        is_ready.then_some(()).ok_or(format!("{status:?}"))
+    });
+    let index = index.to_string();
+
+    let refused = cluster.coracle(&["fsm", "skip", "h", "--index", &index]);
+    let message = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(6), "{message}");
+    assert!(message.contains("--force"), "{message}");
+    cluster.coracle_ok(&["fsm", "skip", "h", "--index", &index, "--force"]);
+
+    cluster.coracle_ok(&["apply", "h", "ok"]);
+    cluster.converged_chain("h");
+    assert_eq!(cluster.coracle_ok(&["query", "h", "count"]).trim(), "2");
+}
+
+#[test]
+fn a_forced_skip_is_refused_until_the_leader_can_record_it() {
+    let cluster = Cluster::start_with(1, "\n[limits]\nguest_memory_bytes = 120_000_000\n");
+    cluster.create_fsm("h", "hostile", &[]);
+    let apply = cluster.coracle(&["apply", "h", "alloc", "--timeout", "3s"]);
+    assert!(!apply.status.success());
+    let index = wait_for_stall(&cluster, &[1]);
+    let skip = ["fsm", "skip", "h", "--index", &index.to_string(), "--force"];
+    // A directory in place of the temporary file makes the write fail.
+    let obstacle = cluster.data(1).join("skips.tmp");
+    std::fs::create_dir(&obstacle).unwrap();
+
+    let refused = cluster.coracle(&skip);
+
+    let message = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(6), "{message}");
+    assert!(message.contains("cannot record the skip"), "{message}");
+    assert_eq!(cluster.fsm_status(1, "h").unwrap().stuck_index, Some(index));
+    std::fs::remove_dir(&obstacle).unwrap();
+    cluster.coracle_ok(&skip);
+    cluster.coracle_ok(&["apply", "h", "ok"]);
+}
+
+/// Starts three nodes with the fsm `h`. Node 3 is the leader, and the only node that has the memory for `alloc`.
+fn start_with_more_memory_on_node_3() -> Cluster {
+    const LIMIT: &str = "guest_memory_bytes = 120_000_000";
+    let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));
+    cluster.kill(3);
+    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
+    std::fs::write(cluster.config(3), config.replace(LIMIT, "")).unwrap();
+    cluster.start_node(3);
+    cluster.wait_for_node(3);
+    cluster.create_fsm("h", "hostile", &[]);
+    cluster.coracle_ok(&["leader", "transfer", "n3", "--fsm", "h"]);
+    cluster
+}
+
+/// Waits until `h` is stalled on all `nodes`, and returns the index of the entry.
+fn wait_for_stall(cluster: &Cluster, nodes: &[u64]) -> u64 {
+    eventually("the replicas to stall", || {
+        let mut index = 0;
+        for node in nodes {
+            let status = cluster.fsm_status(*node, "h")?;
+            index = status.stuck_index.ok_or(format!("{status:?}"))?;
+        }
+        Ok(index)
+    })
+}
+
+/// Restarts node 3 with a record that its replica of `h` was outvoted at `index`, after it had applied `through`.
+fn restart_node_3_as_outvoted(cluster: &mut Cluster, index: u64, through: u64) {
+    let group = cluster.fsm_status(3, "h").unwrap().group;
+    cluster.kill(3);
+    let quarantine = serde_json::json!({
+        "ruling": {"index": index, "own": null, "finding": {"Outvoted": null}},
+        "through": through,
+        "skipped": 0,
+    });
+    let folder = cluster.data(3).join("diverged");
+    std::fs::create_dir_all(&folder).unwrap();
+    let file = folder.join(format!("g{group}.quarantine"));
+    std::fs::write(file, quarantine.to_string()).unwrap();
+    cluster.start_node(3);
+}
+
+#[test]
 fn a_replica_that_restarts_during_a_skip_holds_until_the_skip_is_ruled_out() {
     const LIMIT: &str = "guest_memory_bytes = 120_000_000";
     let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));
@@ -293,13 +355,7 @@ fn a_replica_that_restarts_during_a_skip_holds_until_the_skip_is_ruled_out() {
             .status
             .success()
     );
-    let stuck = |id| {
-        let status = cluster.fsm_status(id, "h")?;
-        status.stuck_index.ok_or(format!("{status:?}"))
-    };
-    let index = eventually("every node to stand still", || {
-        stuck(1).and(stuck(2)).and(stuck(3))
-    });
+    let index = wait_for_stall(&cluster, &[1, 2, 3]);
     // The skip is refused for the missing node, but the other replicas have promised to hold.
     cluster.kill(3);
     cluster.wait_for_fsm_leader("h");

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use coracle_client::{Code, Skip, Skipped};
 use coracle_driver::Event;
+use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
 use tokio::task::JoinSet;
@@ -95,12 +96,9 @@ impl Skips {
         self.replicas.check_leads(group)?;
         self.hand_over_if_unusable(group, index, deadline).await?;
         self.check_stalled_at(group, index)?;
-        // `force` tolerates a failure to record the hold, because a full disk may be the very reason for the skip.
-        if let Err(failure) = self.record_hold(group, index).await
-            && !force
-        {
-            return Err(failure);
-        }
+        // Even a forced skip needs this record. A restarted leader could otherwise save the entry in a snapshot before
+        // the skip commits, and no replica might then have a state without the entry.
+        self.record_hold(group, index).await?;
         self.check_all_stalled(group, index, force, deadline)
             .await?;
         // The local replica may have resumed while the peers were being asked.
@@ -120,8 +118,7 @@ impl Skips {
         Ok(skipped)
     }
 
-    /// Transfers the leadership and returns a retryable failure if the local replica must discard its state, because
-    /// an earlier forced skip has halted the replica or because the replica has diverged from the majority.
+    /// Transfers the leadership and returns a retryable failure if the local replica must discard its state.
     ///
     /// The replica that proposes a skip must keep a usable state, because the others may have to fetch that state.
     async fn hand_over_if_unusable(
@@ -130,12 +127,9 @@ impl Skips {
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let cause = match self.cluster.workers.get(group) {
-            Some(status) if status.snapshot_has_skipped_entry => "is halted after an earlier skip",
-            Some(status) if status.quarantine().is_some_and(|kept| kept.is_outvoted()) => {
-                "is quarantined"
-            }
-            _ => return Ok(()),
+        let status = self.cluster.workers.get(group);
+        let Some(cause) = status.and_then(|status| why_unusable(&status)) else {
+            return Ok(());
         };
         let to = None;
         let transfer = self
@@ -157,11 +151,10 @@ impl Skips {
     async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
         let nodes = vec![self.node.0];
         let may_pass = FailureKind::MayPass { index, nodes };
-        // After an earlier forced skip, this replica may have applied the entry to a state that it must discard. The
-        // fsm cannot continue from that state, so `force` must be able to override this replica.
+        // This replica may have applied the entry to a state that it must discard. The fsm cannot continue from that
+        // state, so `force` must be able to override this replica.
         let status = self.cluster.workers.get(group);
-        if status.is_some_and(|status| status.snapshot_has_skipped_entry && status.applied >= index)
-        {
+        if status.is_some_and(|status| why_unusable(&status).is_some() && status.applied >= index) {
             return Err(may_pass.into());
         }
         self.check_stalled_at(group, index)?;
@@ -196,7 +189,8 @@ impl Skips {
             .await
             .map_err(|reason| {
                 let text = format!(
-                    "{} cannot record the skip ({reason}): repair its disk, or use `--force`",
+                    "{} cannot record the skip ({reason}): free some space on its disk, repair the disk, or make \
+                     another node the leader (`coracle leader transfer`)",
                     self.node
                 );
                 Failure::not_applied(Code::Conflict, text)
@@ -324,4 +318,14 @@ impl Skips {
         let nodes = full.map(|replica| replica.node);
         Ok(nodes.filter(|node| *node != self.node).collect())
     }
+}
+
+/// Describes the replica's condition if the replica must discard its state, because an earlier forced skip has halted
+/// the replica or because the replica has diverged from the majority.
+fn why_unusable(status: &WorkerStatus) -> Option<&'static str> {
+    if status.snapshot_has_skipped_entry {
+        return Some("is halted after an earlier skip");
+    }
+    let is_outvoted = status.quarantine().is_some_and(|kept| kept.is_outvoted());
+    is_outvoted.then_some("is quarantined")
 }
