@@ -40,6 +40,9 @@ impl ChangeNotifier {
     }
 
     /// Calls `condition` after every change until it returns a value. Returns `None` at the deadline.
+    ///
+    /// An fsm's worker signals only changes of its state or its operation. To wait for its applied index, watch the
+    /// worker's status instead.
     pub(crate) async fn wait_for<T>(
         &self,
         deadline: Instant,

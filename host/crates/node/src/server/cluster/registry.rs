@@ -9,7 +9,7 @@ use coracle_contract::Gate;
 use coracle_contract::migration::{MigrationStatus, Operation};
 use coracle_driver::divergence::Quarantine;
 use coracle_driver::fsm::WorkerStatus;
-use coracle_proto::GroupId;
+use coracle_proto::{GroupId, Index};
 use tokio::sync::watch;
 
 use super::workers::{Subscriber, Workers};
@@ -30,6 +30,16 @@ impl WorkerRegistry {
     /// Subscribes to the status of a group's worker.
     pub(crate) fn watch(&self, group: GroupId) -> Option<watch::Receiver<Arc<WorkerStatus>>> {
         self.workers().get(group).map(watch::Sender::subscribe)
+    }
+
+    /// Waits until a group's worker has applied `index`, even if the worker is stopped now. Returns false if the group
+    /// is not hosted here, or is removed meanwhile.
+    pub(crate) async fn wait_applied(&self, group: GroupId, index: Index) -> bool {
+        let Some(mut status) = self.watch(group) else {
+            return false;
+        };
+        let applied = status.wait_for(|status| status.applied >= index).await;
+        applied.is_ok()
     }
 
     /// Returns the latest status of every worker.
@@ -107,5 +117,37 @@ impl WorkerRegistry {
 
     fn workers(&self) -> MutexGuard<'_, Workers> {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use coracle_driver::fsm::WorkerState;
+
+    use super::*;
+    use crate::server::cluster::workers::tests::status;
+
+    const GROUP: GroupId = GroupId(3);
+
+    #[test]
+    fn a_wait_ends_when_the_entry_is_applied_without_a_change_of_state() {
+        let registry = WorkerRegistry::default();
+        let mut running = status(GROUP, WorkerState::Running, 0);
+        registry.add(GROUP, running.clone());
+        let mut context = Context::from_waker(Waker::noop());
+        let mut next = pin!(registry.wait_applied(GROUP, running.applied + 1));
+        let mut later = pin!(registry.wait_applied(GROUP, running.applied + 2));
+        assert_eq!(next.as_mut().poll(&mut context), Poll::Pending);
+
+        running.applied += 1;
+        registry.set(GROUP, &Arc::new(running));
+
+        assert_eq!(next.poll(&mut context), Poll::Ready(true));
+        assert_eq!(later.as_mut().poll(&mut context), Poll::Pending);
+        registry.forget(GROUP);
+        assert_eq!(later.poll(&mut context), Poll::Ready(false));
     }
 }

@@ -154,7 +154,7 @@ impl Workers {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use coracle_contract::Digest;
     use coracle_driver::fsm::{Mode, Totals};
     use coracle_proto::Configuration;
@@ -164,7 +164,7 @@ mod tests {
     const GROUP: GroupId = GroupId(3);
     const SLEEPER: GroupId = GroupId(4);
 
-    fn status(group: GroupId, state: WorkerState, time: u64) -> WorkerStatus {
+    pub(crate) fn status(group: GroupId, state: WorkerState, time: u64) -> WorkerStatus {
         WorkerStatus {
             group,
             state,

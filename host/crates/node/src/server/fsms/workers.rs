@@ -467,7 +467,10 @@ impl Actor for WorkerActor {
         {
             error!(group = %self.group, reason, "an fsm is waiting for memory or disk space on this node");
         }
-        let changed = state_changed || self.group == GroupId::SYSTEM;
+        let operation_changed = before
+            .as_ref()
+            .is_some_and(|before| before.operation != status.operation);
+        let changed = state_changed || operation_changed || self.group == GroupId::SYSTEM;
         self.count(before.as_deref(), &status, (began, took));
         if let Some(before) = &before {
             self.record_cost(before, &status, began);

@@ -12,7 +12,7 @@ use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use crate::api::ApiError;
@@ -109,13 +109,10 @@ impl Skips {
             waiter,
         });
         let skipped = skipped.await?;
-        let has_resumed = || {
-            let status = self.cluster.workers.get(group)?;
-            (status.applied >= index).then_some(())
-        };
-        let resumed = self.cluster.changes.wait_for(deadline, has_resumed).await;
-        resumed.ok_or(FailureKind::Unfinished)?;
-        Ok(skipped)
+        match timeout_at(deadline, self.cluster.workers.wait_applied(group, index)).await {
+            Ok(true) => Ok(skipped),
+            _ => Err(FailureKind::Unfinished.into()),
+        }
     }
 
     /// Transfers the leadership and returns a retryable failure if the local replica must discard its state.
