@@ -47,7 +47,7 @@ pub(super) struct Operations {
 impl Operations {
     /// Returns true if an older format, without operations, would lose data.
     pub(super) fn is_used(&self) -> bool {
-        self.last_id > 0
+        *self != Self::default()
     }
 
     pub(super) fn forget_group(&mut self, group: GroupId) {
