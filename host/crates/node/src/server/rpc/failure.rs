@@ -292,9 +292,9 @@ pub(crate) enum FailureKind {
     )]
     Passed { index: Index, nodes: Vec<u64> },
     #[error(
-        "cannot skip entry {index}: clients may have seen its effect on {}. An unreachable node may have applied \
-         the entry, and a restarted node cannot tell whether it did. --force skips the entry anyway and undoes it \
-         on those nodes",
+        "cannot skip entry {index}: clients may have seen its effect on {}. A node cannot rule that out if it is \
+         unreachable, has restarted, is quarantined or cannot record the skip. --force skips the entry anyway and \
+         undoes it on those nodes",
         names(.nodes)
     )]
     MayPass { index: Index, nodes: Vec<u64> },
