@@ -123,6 +123,8 @@ fn a_bank_over_links_keeps_every_invariant() {
         // A link is created again between the snapshots of its two ends.
         1_486_871_407_004_468,
         1_799_161_760_010_775,
+        // A delayed `Close` removes a hook's queue just before the hook is opened again.
+        1_799_414_845_002_984,
     ];
     let seeds = (0..WITH_LINKS)
         .chain(additional)

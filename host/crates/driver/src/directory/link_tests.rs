@@ -1,15 +1,20 @@
 //! Tests of linking and unlinking, and their golden bytes.
 
+use std::time::Duration;
+
 use coracle_golden::check;
 use coracle_proto::GroupId;
 
 use super::hook::SECRET_OVERLAP;
 use super::tests::{PLUGIN, create, register};
 use super::{DirectoryCommand as C, *};
+use crate::features::Feature;
 use crate::links::{
-    DEFAULT_QUEUE_BYTES, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, MIN_QUEUE_BYTES,
-    Receiver, Resumption,
+    DEFAULT_QUEUE_BYTES, DEFAULT_RETRY_NOT_FOUND, LinkEntry, MAX_INCOMING_LINKS,
+    MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, MIN_QUEUE_BYTES, Receiver, Resumption,
 };
+use crate::payload::Body;
+use crate::recovery::link_holds;
 
 const BANK: GroupId = GroupId(3);
 const SAVINGS: GroupId = GroupId(4);
@@ -172,6 +177,22 @@ fn no_link_gets_a_generation_that_is_skipped() {
         apply(&mut state, C::Links(LinkStep::SkipGenerations { through })).expect("is applied");
     }
     assert_eq!(link(&mut state, sized("to", 2000)), Ok(901));
+}
+
+#[test]
+fn a_recovery_recreates_a_lost_hook_with_the_period_of_a_new_hook() {
+    let mut state = state();
+    link(&mut state, hook(Some("https://a.test/"), 77)).expect("is made");
+    let period = |state: &DirectoryState| match link_holds(Some(state), BANK, None).remove(0) {
+        Body::Link(LinkEntry::OpenHook {
+            retry_not_found_ms, ..
+        }) => Some(Duration::from_millis(retry_not_found_ms)),
+        _ => None,
+    };
+    // Without the feature, a node may be unable to decode `OpenHook`.
+    assert_eq!(period(&state), None);
+    state.features.insert(Feature::Progress.name().into());
+    assert_eq!(period(&state), Some(DEFAULT_RETRY_NOT_FOUND));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use coracle_contract::MessageAnswer;
 use coracle_proto::{NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::policy::PolicyChange;
+use super::policy::{DEFAULT_RETRY_NOT_FOUND, PolicyChange};
 use super::route::Route;
 
 /// An entry about links. New variants go to the end.
@@ -89,6 +89,22 @@ pub enum LinkEntry {
 }
 
 impl LinkEntry {
+    /// Returns the entry that opens `route`. `has_progress` says whether the cluster uses the feature `progress`.
+    ///
+    /// The entry for a hook carries the default retry period even if the queue exists now, because an entry that is
+    /// still in flight may remove that queue first.
+    pub(crate) fn open(link: &str, route: Route, has_progress: bool) -> Self {
+        let link = link.to_owned();
+        match route.receiver.is_hook() && has_progress {
+            true => Self::OpenHook {
+                link,
+                route,
+                retry_not_found_ms: DEFAULT_RETRY_NOT_FOUND.as_millis() as u64,
+            },
+            false => Self::Open { link, route },
+        }
+    }
+
     /// Sets the founders of an entry that lists them.
     pub(crate) fn with_founders(mut self, nodes: Vec<NodeId>) -> Self {
         if let Self::PriorityReceipts { founders, .. } = &mut self {

@@ -10,6 +10,7 @@ use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, Repl
 
 use super::RecoveryEntry;
 use crate::directory::DirectoryState;
+use crate::features::Feature;
 use crate::links::{LinkEntry, Resumption, Route};
 use crate::payload::{Body, encode_host};
 
@@ -67,14 +68,15 @@ pub fn link_holds(
     let links = directory
         .into_iter()
         .flat_map(|directory| directory.links_of(group));
-    let opens = links.map(|(name, link)| LinkEntry::Open {
-        link: name.clone(),
-        route: Route {
+    let has_progress = directory.is_some_and(|directory| directory.uses(Feature::Progress));
+    let opens = links.map(|(name, link)| {
+        let route = Route {
             resumption: Resumption::Exact,
             seen: 0,
             generation: generation.unwrap_or(link.route.generation),
             ..link.route
-        },
+        };
+        LinkEntry::open(name, route, has_progress)
     });
     opens.chain([LinkEntry::HoldAll]).map(Body::Link).collect()
 }

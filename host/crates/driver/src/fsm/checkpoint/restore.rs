@@ -217,26 +217,28 @@ impl Checkpoint<'_> {
     /// Returns the replicated state as it will be after the restore.
     fn replicated_after(&self, host: &HostPart) -> ReplicatedState {
         let (mut next, schema) = (self.replicated.clone(), host.schema.as_deref());
+        let saved = host.host_state.as_ref().and_then(HostState::links);
         if next.spec().is_none() {
             next.begin(self.environment, schema);
             next.run(&host.spec);
             if let Some(state) = next.host_state_mut() {
                 // The fsm has no state yet, so create a queue for each link that the directory lists. `replace_links`
-                // below then pauses these queues, as it would for an existing fsm.
+                // below then pauses these queues, as it would for an existing fsm. It also keeps their retry periods,
+                // so each queue starts with the saved period.
                 for (link, route) in host.routes.clone() {
-                    state.apply_link(
-                        self.position,
-                        self.environment.time,
-                        &LinkEntry::Open { link, route },
-                    );
+                    let queue = saved.and_then(|links| links.outgoing(&link));
+                    let entry = LinkEntry::OpenHook {
+                        retry_not_found_ms: queue
+                            .map_or(0, |queue| queue.policy.retry_not_found_ms),
+                        link,
+                        route,
+                    };
+                    state.apply_link(self.position, self.environment.time, &entry);
                 }
             }
         }
         if let Some(live) = next.host_state_mut() {
-            live.replace_links(
-                self.position,
-                host.host_state.as_ref().and_then(HostState::links).cloned(),
-            );
+            live.replace_links(self.position, saved.cloned());
         }
         next.replace_keys(host.keys.clone());
         next.replace_host_state(self.position.index, host.host_state.clone());

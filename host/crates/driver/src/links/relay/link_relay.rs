@@ -17,7 +17,7 @@ use super::slot::Proposer;
 use super::window::Window;
 use crate::links::entry::{LinkEntry, Receipt};
 use crate::links::outgoing::{LinkState, Outgoing};
-use crate::links::policy::{DEFAULT_RETRY_NOT_FOUND, PolicyChange};
+use crate::links::policy::PolicyChange;
 use crate::links::protocol::LinkResponse;
 use crate::links::route::{Receiver, Routes};
 use crate::links::table::LinkView;
@@ -88,18 +88,8 @@ impl LinkRelay {
         self.needs_draining = false;
         let step = match (route, queue) {
             _ if self.is_half_removed => None,
-            (Some(route), None) if route.receiver.is_hook() && routes.has_progress => {
-                Some(LinkEntry::OpenHook {
-                    link: link.to_owned(),
-                    route,
-                    retry_not_found_ms: DEFAULT_RETRY_NOT_FOUND.as_millis() as u64,
-                })
-            }
             (Some(route), _) if queue.is_none_or(|queue| queue.follows(&route)) => {
-                Some(LinkEntry::Open {
-                    link: link.to_owned(),
-                    route,
-                })
+                Some(LinkEntry::open(link, route, routes.has_progress))
             }
             (None, _) if (1..=routes.generation).contains(&generation) => Some(LinkEntry::Close {
                 link: link.to_owned(),

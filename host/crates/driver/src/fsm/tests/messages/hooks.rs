@@ -293,6 +293,27 @@ fn a_hook_from_before_the_feature_keeps_refusing_a_404_at_once() {
 }
 
 #[test]
+fn a_hook_that_is_recreated_before_its_removal_is_applied_retries_a_404() {
+    let mut pair = new_hook(0);
+    // The relay decides while the old queue still exists, and a delayed entry then removes that queue.
+    pair.reroute(Resumption::Exact);
+    let Some(Action::Propose { ticket, entry }) = pair.poll().pop() else {
+        panic!("no step is proposed");
+    };
+    pair.from.change(LinkEntry::Close {
+        link: LINK.into(),
+        generation: 1,
+    });
+    pair.from.change(entry);
+    pair.relay.proposed(pair.now, &ticket, Ok(()));
+    pair.from.call(&[PAY]);
+    assert_eq!(
+        (pair.respond_to_all(404), pair.from.counts(["refused"])),
+        (1, [0])
+    );
+}
+
+#[test]
 fn a_429_pauses_the_whole_hook_which_then_speeds_up_gradually() {
     let mut pair = hook(100);
     let asked = Duration::from_secs(60);

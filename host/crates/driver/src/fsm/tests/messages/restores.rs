@@ -29,15 +29,13 @@ fn copy_of(rig: &mut Rig) -> Rig {
     copy
 }
 
-#[test]
-fn the_replacement_of_an_fsm_holds_a_route_that_is_newer_than_the_upload() {
-    let mut original = Rig::running(&sending(), None);
+/// Restores a snapshot of `original` into an fsm without a state, whose only link has the given route.
+fn replacement_of(original: &mut Rig, route: Route) -> Rig {
     // The store in memory identifies a file by its position, which must differ from that of the commit.
     original.call(&["put a 1"]);
     let (saved, mut rig) = (original.export(), Rig::empty(WorkerOptions::default()));
     original.snapshots.copy_to(&rig.snapshots);
     rig.snapshots.add_image(&saved);
-    let route = first_route(HOOK, MIN_QUEUE_BYTES);
     let restore = Preparation::Restore {
         image: saved.digest,
         fresh: true,
@@ -48,8 +46,28 @@ fn the_replacement_of_an_fsm_holds_a_route_that_is_newer_than_the_upload() {
     };
     rig.operate(5, OperationAction::Prepare(restore));
     rig.operate(5, OperationAction::Commit);
+    rig
+}
+
+#[test]
+fn the_replacement_of_an_fsm_holds_a_route_that_is_newer_than_the_upload() {
+    let route = first_route(HOOK, MIN_QUEUE_BYTES);
+    let mut rig = replacement_of(&mut Rig::running(&sending(), None), route);
     rig.open(route);
     assert_eq!(rig.hold_reason(), Some(HoldReason::Restored));
+}
+
+#[test]
+fn the_replacement_of_an_fsm_keeps_the_saved_retry_period_of_a_hook() {
+    let route = first_route(HOOK, MIN_QUEUE_BYTES);
+    let mut original = Rig::running(&sending(), None);
+    original.change(LinkEntry::OpenHook {
+        link: LINK.into(),
+        route,
+        retry_not_found_ms: 120_000,
+    });
+    let rig = replacement_of(&mut original, route);
+    assert_eq!(rig.queue().policy.retry_not_found_ms, 120_000);
 }
 
 #[test]
