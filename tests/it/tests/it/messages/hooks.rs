@@ -278,6 +278,24 @@ fn neither_the_secret_nor_the_path_is_in_any_output_log_or_backup() {
 }
 
 #[test]
+fn a_copied_link_to_an_fsm_that_becomes_a_hook_gets_the_period_of_a_new_hook() {
+    let server = HookServer::start(|_| HookResponse::status(404));
+    let cluster = hooked(&server, "");
+    create(&cluster, "savings");
+    ok(&cluster, "fsm link bank savings");
+    ok(&cluster, "snapshot save bank bank.snapshot");
+    ok(&cluster, "fsm create copy --from-snapshot bank.snapshot");
+    let link = linking(server.address()).replace("bank billing", "copy savings");
+    ok(&cluster, &format!("{link} --resend"));
+
+    let period = |fsm, link| drained(&cluster, fsm, link).retry_not_found_ms;
+    assert_eq!(
+        [period("bank", "billing"), period("copy", "savings")],
+        [Some(900_000); 2]
+    );
+}
+
+#[test]
 fn a_404_is_retried_across_a_planned_restart_until_the_period_is_lowered() {
     let server = HookServer::start(|_| HookResponse::status(404));
     let mut cluster = hooked(&server, "");

@@ -15,8 +15,8 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::links::{
-    DEFAULT_QUEUE_BYTES, HOOK_EXPIRY, LinkEntry, LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS,
-    PolicyChange, Receiver, Resumption, Route,
+    DEFAULT_QUEUE_BYTES, DEFAULT_RETRY_NOT_FOUND, HOOK_EXPIRY, LinkEntry, LinkState,
+    MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, PolicyChange, Receiver, Resumption, Route,
 };
 use coracle_proto::{GroupId, Index};
 use tokio::time::Instant;
@@ -111,8 +111,15 @@ impl Links {
                 .use_feature(Feature::Progress, halfway(deadline))
                 .await;
         }
+        let mut retry_period = wanted.retry_not_found_ms;
+        // The relay sets the default period only on a new queue, whereas a copied queue may have led to an fsm.
+        let queue = sender_ends.outgoing.get(name.link);
+        let becomes_hook = to.is_none() && queue.is_some_and(|queue| !queue.is_hook);
+        if becomes_hook && self.router.uses(Feature::Progress, deadline).await? {
+            retry_period.get_or_insert(DEFAULT_RETRY_NOT_FOUND.as_millis() as u64);
+        }
         let generation = self.open(name, new, needs_receiver, deadline).await?;
-        if let Some(millis) = wanted.retry_not_found_ms {
+        if let Some(millis) = retry_period {
             self.set_retry_period(name, (sender, generation), millis, deadline)
                 .await?;
         }
