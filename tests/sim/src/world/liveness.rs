@@ -58,7 +58,8 @@ impl World {
             .iter()
             .map(|client| client.done + OPERATIONS)
             .collect();
-        let end = self.now + self.plan.liveness;
+        let mut end = self.now + self.plan.liveness;
+        let mut is_extended = false;
         // Without a quorum no progress is expected. The invariants check that no node claims any.
         if self.quorum_is_lost() {
             if self.plan.atlas.keeps_a_quorum(self.plan.nodes) {
@@ -89,11 +90,28 @@ impl World {
                 self.count("no quorum of good copies and refused");
                 return Ok(());
             }
+            if self.now > end && self.resting && !std::mem::replace(&mut is_extended, true) {
+                end += self.replication_time().min(self.plan.liveness);
+            }
             if self.now > end {
                 return self.stuck(waits);
             }
             self.run_until(self.now + INTERVAL)?;
         }
+    }
+
+    /// Returns the nanoseconds that the plan's replication window needs to carry the largest backlog of a replica. With
+    /// a window of one entry, a correct leader can need more than the whole recovery time.
+    fn replication_time(&self) -> u64 {
+        let backlogs = self.wanted_groups().flat_map(|group| {
+            let committed = self.invariants.committed_entries(group);
+            let members = self.state_machines(group).into_iter();
+            members.filter_map(move |node| committed.checked_sub(self.applied(node, group)?))
+        });
+        let settings = &self.plan.settings;
+        let window = (settings.max_append_entries * settings.max_inflight_appends) as u64;
+        let round_trips = backlogs.max().unwrap_or(0) / window;
+        round_trips.saturating_mul(2 * self.plan.network_latency + self.plan.disk_latency)
     }
 
     /// Returns whether so many nodes will never run again that no leader can be elected.

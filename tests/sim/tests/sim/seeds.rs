@@ -62,6 +62,11 @@ fn an_fsm_without_its_last_state_replays_its_log_once_the_plugins_are_supplied()
 }
 
 #[test]
+fn a_replica_catches_up_with_a_long_log_through_a_window_of_one_entry() {
+    attempt(1_799_420_710_001_280);
+}
+
+#[test]
 fn a_few_seeds_with_methods_keep_every_invariant() {
     for seed in METHODS_FROM..METHODS_FROM + QUICK {
         attempt(seed);
