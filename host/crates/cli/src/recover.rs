@@ -13,7 +13,7 @@ use super::failure::Exit;
 use super::{Failure, Global, console, start};
 use coracle_node::config::Config;
 use coracle_node::recover::{
-    Action, FolderReport, GroupReport, RecoverError, Report, Request, ScheduleReport,
+    Action, FolderReport, GroupReport, LostGroup, RecoverError, Report, Request, ScheduleReport,
     recover_with_configs,
 };
 
@@ -214,6 +214,7 @@ fn warnings(report: &Report) -> Vec<String> {
             "LOST: no data directory contains fsm {} (g{}): the fsm is unavailable until it is restored",
             lost.fsm, lost.group
         ));
+        lines.extend(disconnected_links_warning(lost));
     }
     lines.extend(report.closed_replays.iter().map(|fsm| replay_warning(fsm)));
     lines.extend(report.backups.as_ref().map(backup_advice));
@@ -226,7 +227,7 @@ fn warnings(report: &Report) -> Vec<String> {
     for (fsm, links) in &report.held_links {
         let remedies = links
             .iter()
-            .map(|link| format!("\n  coracle fsm link {fsm} {link}"));
+            .map(|link| format!("\n  {}", resume_command(report, fsm, link)));
         lines.push(format!(
             "HELD: all links from and to {fsm}{}",
             String::from_iter(remedies)
@@ -253,6 +254,33 @@ fn warnings(report: &Report) -> Vec<String> {
             .map(|copy| format!("copy of the original directory: {}", copy.display())),
     );
     lines
+}
+
+/// Lists the links of a lost fsm. After the recovery, nothing else names those that are newer than its backup.
+fn disconnected_links_warning(lost: &LostGroup) -> Option<String> {
+    let links = lost
+        .disconnected_links
+        .iter()
+        .flat_map(|(sender, links)| links.iter().map(move |link| format!("{link} of {sender}")));
+    let links = Vec::from_iter(links);
+    (!links.is_empty()).then(|| {
+        format!(
+            "LOST: the receivers, URLs and secrets of the links from and to {fsm}: {}. After you restore {fsm}, run \
+             `coracle fsm link` for each link, with --to, or with --url and --secret-file",
+            links.join(", "),
+            fsm = lost.fsm
+        )
+    })
+}
+
+/// Returns the command that resumes a held link. A link to a lost fsm no longer knows its receiver.
+fn resume_command(report: &Report, sender: &str, link: &str) -> String {
+    let lost_receiver = report.lost.iter().find(|lost| {
+        let links = lost.disconnected_links.get(sender);
+        links.is_some_and(|links| links.contains(link))
+    });
+    let receiver = lost_receiver.map_or_else(String::new, |lost| format!(" --to {}", lost.fsm));
+    format!("coracle fsm link {sender} {link}{receiver}")
 }
 
 pub(super) fn replay_warning(fsm: &str) -> String {

@@ -4,7 +4,7 @@
 //! their logs offline, without consensus, to make them the only members. A group's *source* is the node whose log is
 //! kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use coracle_client::{BackupSchedule, RecoveredInfo};
@@ -125,6 +125,9 @@ pub struct LostGroup {
     /// The fsm's group id.
     pub group: u64,
     pub fsm: String,
+    /// The names of the links from and to the fsm, by sender. The recovery discards their receivers, URLs and secrets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub disconnected_links: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The marker in a data directory that was recovered.
@@ -176,14 +179,16 @@ pub(super) fn report(
         .flat_map(|state| state.fsms.iter())
         .map(|(name, fsm)| (fsm.group, name.as_str()))
         .collect();
+    let name_of = |group: &GroupId| {
+        names
+            .get(group)
+            .map_or_else(|| group.to_string(), |name| (*name).to_owned())
+    };
     let held = plan.held.iter().map(|group| {
         let links = directory
             .into_iter()
             .flat_map(|directory| directory.links_of(*group));
-        let name = names
-            .get(group)
-            .map_or_else(|| group.to_string(), |name| (*name).to_owned());
-        (name, links.map(|link| link.0.clone()).collect())
+        (name_of(group), links.map(|link| link.0.clone()).collect())
     });
     let histories = directory
         .into_iter()
@@ -208,12 +213,32 @@ pub(super) fn report(
             .map(|(group, fsm)| LostGroup {
                 group: group.0,
                 fsm: fsm.clone(),
+                disconnected_links: directory
+                    .map(|state| links_by_sender(state, *group, name_of))
+                    .unwrap_or_default(),
             })
             .collect(),
         backups: directory.and_then(schedule_report),
         commit_zones: None,
         copies: Vec::new(),
     }
+}
+
+/// Returns the names of the links from and to a group, by the name of their sender.
+fn links_by_sender(
+    directory: &DirectoryState,
+    group: GroupId,
+    name_of: impl Fn(&GroupId) -> String,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let outgoing = directory
+        .links_of(group)
+        .map(|(link, _)| (group, link.as_str()));
+    let mut links = BTreeMap::<_, BTreeSet<_>>::new();
+    for (sender, link) in outgoing.chain(directory.links_to(group)) {
+        let names = links.entry(name_of(&sender)).or_default();
+        names.insert(link.to_owned());
+    }
+    links
 }
 
 fn schedule_report(directory: &DirectoryState) -> Option<ScheduleReport> {
