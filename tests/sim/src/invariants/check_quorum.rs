@@ -109,8 +109,10 @@ impl CheckQuorum {
         let Some(reign) = self.leaders.get_mut(&envelope.from.node) else {
             return;
         };
-        match envelope.message {
+        match &envelope.message {
             Message::Quiesce { .. } => reign.quiet = true,
+            // A late reply can make a quiescent leader probe that peer without waking.
+            Message::Append { entries, .. } if entries.is_empty() => {}
             Message::Heartbeat { .. } | Message::Append { .. } if reign.quiet => {
                 reign.quiet = false;
                 reign.since = reign.awake;

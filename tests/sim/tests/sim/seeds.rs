@@ -67,6 +67,11 @@ fn a_replica_catches_up_with_a_long_log_through_a_window_of_one_entry() {
 }
 
 #[test]
+fn a_quiescent_leader_that_probes_a_peer_needs_no_quorum() {
+    attempt(2_001_799_427_301_000_614);
+}
+
+#[test]
 fn a_few_seeds_with_methods_keep_every_invariant() {
     for seed in METHODS_FROM..METHODS_FROM + QUICK {
         attempt(seed);
