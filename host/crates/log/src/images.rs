@@ -168,6 +168,21 @@ impl SnapshotFiles {
         FileReader::open(&*self.0.disk, &path).is_ok_and(|(_, found)| found == *digest)
     }
 
+    /// Verifies a stored image in full. A corrupt image is deleted, because [`has_image`](Self::has_image) reads only
+    /// the header and the trailer, so the file would keep an intact copy from being fetched or uploaded.
+    pub fn verify_or_remove_image(&self, digest: &Digest) -> Result<SnapshotInfo, SnapshotError> {
+        let path = self.0.image(digest, IMAGE_EXTENSION);
+        match self.verify_image(&path, digest) {
+            Err(SnapshotError::Damaged { file, reason }) if self.has_image(digest) => {
+                let removed = self.0.disk.remove(&path);
+                removed.map_err(io_error("removing", &file))?;
+                let reason = format!("{reason}; the stored copy was deleted, so upload it again");
+                Err(SnapshotError::Damaged { file, reason })
+            }
+            verified => verified,
+        }
+    }
+
     /// Starts writing a locally created image. The file gets its final name when the writer finishes.
     pub fn create_image(
         &self,

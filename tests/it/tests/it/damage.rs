@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle_client::{FsmState, MemberRole};
+use coracle_client::{DigestHex, FsmState, MemberRole, Restore};
 use coracle_it::Cluster;
 
 use crate::advice::quoted_commands;
-use crate::backups::ok;
+use crate::backups::{has, ok};
 
 fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -234,6 +234,75 @@ fn a_damaged_plugin_is_named_and_fetched_again() {
     });
     cluster.converged_chain("kv");
     assert!(cluster.log(3).contains("damaged"), "{}", cluster.log(3));
+}
+
+/// Saves `kv` in the file `saved`, changes the fsm, and uploads the file to every node. Returns the upload's digest.
+fn uploaded_everywhere(cluster: &Cluster) -> DigestHex {
+    cluster.create_fsm("kv", "kv", &[]);
+    // The random value fills the middle of the file, away from the header and the trailer.
+    let noise = (0..2_000).map(|_| coracle_client::random_key().unwrap());
+    ok(
+        cluster,
+        &format!("apply kv put noise {}", String::from_iter(noise)),
+    );
+    ok(cluster, "apply kv put a saved");
+    let image = ok(cluster, "snapshot save kv saved").parse().unwrap();
+    ok(cluster, "apply kv put a later");
+    let path = cluster.folder().join("saved");
+    for node in cluster.ids() {
+        let (client, bytes) = (cluster.client_of(&[node]), std::fs::read(&path).unwrap());
+        cluster
+            .run(client.put_upload_part(image, 0, bytes.into()))
+            .unwrap();
+        cluster.run(client.finish_upload(image)).unwrap();
+    }
+    image
+}
+
+fn damage_upload(cluster: &Cluster, node: u64) {
+    let [file] = &files(&cluster.data(node), "image")[..] else {
+        panic!("n{node} does not have exactly one upload");
+    };
+    damage(file, file.metadata().unwrap().len() as usize);
+}
+
+#[test]
+fn a_leader_whose_copy_of_an_upload_is_damaged_fetches_another_and_goes_on() {
+    let cluster = Cluster::start(3);
+    let image = uploaded_everywhere(&cluster);
+    let leader = cluster.wait_for_fsm_leader("kv");
+    damage_upload(&cluster, leader);
+
+    // The restore may abort while the leader waits for the file.
+    coracle_it::eventually("the restore", || {
+        let restore = Restore {
+            image,
+            fresh: false,
+        };
+        let restored = cluster.run(cluster.client().restore("kv", restore));
+        restored.map_err(|error| error.to_string())
+    });
+
+    assert_eq!(ok(&cluster, "query kv get a"), "saved");
+    ok(&cluster, "apply kv put a new");
+    cluster.converged_chain("kv");
+    has(&cluster.log(leader), "the upload is damaged on this disk");
+}
+
+#[test]
+fn uploading_a_file_again_replaces_a_damaged_copy() {
+    let cluster = Cluster::start(1);
+    uploaded_everywhere(&cluster);
+    damage_upload(&cluster, 1);
+    let saved = cluster.folder().join("saved").display().to_string();
+
+    let refused = cluster.coracle(&["snapshot", "restore", "kv", &saved]);
+
+    assert!(!refused.status.success());
+    has(&String::from_utf8_lossy(&refused.stderr), "upload it again");
+    assert_eq!(ok(&cluster, "query kv get a"), "later");
+    ok(&cluster, "snapshot restore kv saved");
+    assert_eq!(ok(&cluster, "query kv get a"), "saved");
 }
 
 #[test]

@@ -85,6 +85,10 @@ impl World {
             running.is_some_and(|running| running.snapshots.has_image(&image))
         };
         let known = from.iter().any(has);
+        if let Some(running) = self.running(node) {
+            // A missing or corrupt copy is replaced below, and the reconciler retries after a disk error.
+            let _verified = running.snapshots.verify_or_remove_image(&image);
+        }
         // The user who requested the restore still has the image, and uploads it again if no node has it.
         (known || self.random.chance(500)) && self.bring_image(node, image)
     }

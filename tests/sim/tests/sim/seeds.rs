@@ -72,6 +72,11 @@ fn a_quiescent_leader_that_probes_a_peer_needs_no_quorum() {
 }
 
 #[test]
+fn a_leader_replaces_its_corrupt_copy_of_an_upload() {
+    attempt(1_001_799_427_301_006_449);
+}
+
+#[test]
 fn a_few_seeds_with_methods_keep_every_invariant() {
     for seed in METHODS_FROM..METHODS_FROM + QUICK {
         attempt(seed);

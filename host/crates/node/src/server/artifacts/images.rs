@@ -179,7 +179,7 @@ impl ArtifactStore {
         let found = on_disk(move || {
             uses.record_use(Attachment::Image(image));
             match files.has_image(&image) {
-                true => files.image(&image),
+                true => files.verify_or_remove_image(&image),
                 false => files.finish_image(&image),
             }
         });
@@ -214,6 +214,23 @@ impl ArtifactStore {
             }
         }
         Err(fetch_failed_everywhere(format!("upload {image}"), &tried))
+    }
+
+    /// Fetches an image that a worker could not read. The local copy may be missing or corrupt.
+    pub(crate) async fn repair_image(
+        &self,
+        image: Digest,
+        sources: &[NodeId],
+    ) -> Result<(), Failure> {
+        let files = self.files.clone();
+        let verified = on_disk(move || files.verify_or_remove_image(&image)).await;
+        if let Err(TransferError::File(SnapshotError::Damaged { .. })) = verified {
+            warn!(
+                target: LOG_TARGET, %image,
+                "the upload is damaged on this disk, and will be fetched from another node"
+            );
+        }
+        self.image_here(image, sources).await.map(drop)
     }
 
     /// Returns true if reading a local image requires the feature `store`. An incremental snapshot has several layers.

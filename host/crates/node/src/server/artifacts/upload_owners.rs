@@ -72,7 +72,7 @@ impl UploadOwners {
         let parts = self.destination(upload, owner);
         self.uses.record_use(Attachment::Image(upload));
         if parts == upload {
-            return self.files.image(&upload);
+            return self.files.verify_or_remove_image(&upload);
         }
         // Record the ownership before the temporary file is renamed. A concurrent request that no longer finds the
         // temporary file then sees that the tenant owns the finished upload.
