@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle_client::{DigestHex, FsmState, MemberRole, Restore};
+use coracle_client::{ClientError, DigestHex, FsmState, MemberRole, Restore, Restored};
 use coracle_it::Cluster;
 
 use crate::advice::quoted_commands;
@@ -266,27 +266,41 @@ fn damage_upload(cluster: &Cluster, node: u64) {
     damage(file, file.metadata().unwrap().len() as usize);
 }
 
+fn restore_upload(cluster: &Cluster, image: DigestHex) -> Result<Restored, ClientError> {
+    let fresh = false;
+    cluster.run(cluster.client().restore("kv", Restore { image, fresh }))
+}
+
 #[test]
-fn a_leader_whose_copy_of_an_upload_is_damaged_fetches_another_and_goes_on() {
+fn replicas_whose_copies_of_an_upload_are_damaged_fetch_another_and_go_on() {
     let cluster = Cluster::start(3);
     let image = uploaded_everywhere(&cluster);
     let leader = cluster.wait_for_fsm_leader("kv");
-    damage_upload(&cluster, leader);
+    let damaged = [leader, leader % 3 + 1];
+    for node in damaged {
+        damage_upload(&cluster, node);
+    }
 
-    // The restore may abort while the leader waits for the file.
-    coracle_it::eventually("the restore", || {
-        let restore = Restore {
-            image,
-            fresh: false,
-        };
-        let restored = cluster.run(cluster.client().restore("kv", restore));
-        restored.map_err(|error| error.to_string())
-    });
+    restore_upload(&cluster, image).unwrap();
 
     assert_eq!(ok(&cluster, "query kv get a"), "saved");
     ok(&cluster, "apply kv put a new");
     cluster.converged_chain("kv");
-    has(&cluster.log(leader), "the upload is damaged on this disk");
+    for node in damaged {
+        has(&cluster.log(node), "the upload is damaged on this disk");
+    }
+}
+
+#[test]
+fn an_upload_without_an_intact_copy_does_not_stop_the_fsm() {
+    let cluster = Cluster::start(1);
+    let image = uploaded_everywhere(&cluster);
+    damage_upload(&cluster, 1);
+
+    restore_upload(&cluster, image).unwrap_err();
+
+    assert_eq!(ok(&cluster, "query kv get a"), "later");
+    ok(&cluster, "apply kv put a new");
 }
 
 #[test]

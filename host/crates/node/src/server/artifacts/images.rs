@@ -216,12 +216,12 @@ impl ArtifactStore {
         Err(fetch_failed_everywhere(format!("upload {image}"), &tried))
     }
 
-    /// Fetches an image that a worker could not read. The local copy may be missing or corrupt.
-    pub(crate) async fn repair_image(
+    /// Like [`image_here`](Self::image_here), but first reads the whole local copy, and replaces it if it is corrupt.
+    pub(crate) async fn intact_image_here(
         &self,
         image: Digest,
         sources: &[NodeId],
-    ) -> Result<(), Failure> {
+    ) -> Result<SnapshotInfo, Failure> {
         let files = self.files.clone();
         let verified = on_disk(move || files.verify_or_remove_image(&image)).await;
         if let Err(TransferError::File(SnapshotError::Damaged { .. })) = verified {
@@ -230,7 +230,7 @@ impl ArtifactStore {
                 "the upload is damaged on this disk, and will be fetched from another node"
             );
         }
-        self.image_here(image, sources).await.map(drop)
+        self.image_here(image, sources).await
     }
 
     /// Returns true if reading a local image requires the feature `store`. An incremental snapshot has several layers.
@@ -246,18 +246,21 @@ impl ArtifactStore {
         Ok(headers.any(|header| header.rows.is_some() || header.spec.limits.need_store()))
     }
 
-    /// Returns the links in a local image. Unreadable links give `None`, and the worker then refuses the file.
-    pub(crate) async fn links_in(&self, image: Digest) -> Option<LinkView> {
+    /// Returns the links in a local image. Malformed links give `None`, because every worker refuses such a file.
+    pub(crate) async fn links_in(&self, image: Digest) -> Result<Option<LinkView>, Failure> {
         let files = self.files.clone();
-        let read = blocking(move || {
-            read_links(
-                files
-                    .open_image(&image)
-                    .map_err(|error| error.to_string())?
-                    .as_mut(),
-            )
+        let links = blocking(move || {
+            let read = || {
+                let reader = files.open_image(&image);
+                read_links(reader.map_err(|error| error.to_string())?.as_mut())
+            };
+            // A disk error must not count as malformed content: the workers would accept links that nobody checked.
+            read().or_else(|_| {
+                let verified = files.verify_or_remove_image(&image);
+                verified.map(|_| read().ok().flatten())
+            })
         });
-        read.await.ok().flatten()
+        links.await.map_err(internal)
     }
 
     /// Returns the digest that a log entry should use for `image`, converting a file from an earlier release first.

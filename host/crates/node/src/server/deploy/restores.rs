@@ -270,7 +270,8 @@ impl Restores {
         let _upload_guard = artifacts.uses.hold(Attachment::Image(uploaded)).await;
         // A client uploads to whichever node it has reached, which may be a witness.
         let sources = self.cluster.nodes.serving();
-        let file = artifacts.image_here(uploaded, &sources).await?;
+        // The fsm would stop at an entry whose upload has no intact copy, and the checks below read this copy.
+        let file = artifacts.intact_image_here(uploaded, &sources).await?;
         // A forwarded request does not carry its client's timeout, so extend the deadline according to the file's size.
         let deadline = deadline + time_for_bytes(file.bytes);
         // A replica of an earlier release would refuse the file, while the others take it.
@@ -292,7 +293,7 @@ impl Restores {
             Err(_) => (artifacts.present_image(uploaded).await?, None),
         };
         let held = artifacts.uses.hold(Attachment::Image(image)).await;
-        let links = artifacts.links_in(image).await;
+        let links = artifacts.links_in(image).await?;
         if let Some(view) = &links {
             check_links(&self.cluster.directory(), group, view)?;
             if view.links.needs_progress() {

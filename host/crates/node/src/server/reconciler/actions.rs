@@ -256,7 +256,7 @@ impl Executor {
                 Ok(())
             }
             Fetch::Image { group, image } => {
-                self.artifacts.repair_image(image, from).await?;
+                self.artifacts.intact_image_here(image, from).await?;
                 self.retry(group);
                 Ok(())
             }
