@@ -223,12 +223,13 @@ impl ArtifactStore {
         sources: &[NodeId],
     ) -> Result<SnapshotInfo, Failure> {
         let files = self.files.clone();
-        let verified = on_disk(move || files.verify_or_remove_image(&image)).await;
-        if let Err(TransferError::File(SnapshotError::Damaged { .. })) = verified {
-            warn!(
+        match on_disk(move || files.verify_or_remove_image(&image)).await {
+            Ok(_) | Err(TransferError::File(SnapshotError::Missing { .. })) => {}
+            Err(TransferError::File(SnapshotError::Damaged { .. })) => warn!(
                 target: LOG_TARGET, %image,
                 "the upload is damaged on this disk, and will be fetched from another node"
-            );
+            ),
+            Err(error) => return Err(internal(error.to_string())),
         }
         self.image_here(image, sources).await
     }

@@ -104,9 +104,9 @@ impl ReplicaProblem {
             Self::NoSnapshot => (
                 "missing an intact snapshot",
                 "a snapshot is fetched from another replica automatically; if no replica has one, restart the \
-                 node to rebuild the state from its log. If the node's log names an upload, repeat the restore that \
-                 sent it. Only if that fails, run `coracle restore LOCATION --fsm FSM --replace`, which loses all \
-                 changes since the backup",
+                 node to rebuild the state from its log. If the node's log names an upload, supply the upload \
+                 again by restoring the same file or backup into a new fsm. Only if that fails, run `coracle restore \
+                 LOCATION --fsm FSM --replace`, which loses all changes since the backup",
             ),
             Self::Stuck => (
                 "halted or waiting",
