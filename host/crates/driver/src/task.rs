@@ -399,6 +399,9 @@ pub enum Progress {
     RowBytes(u64),
     /// A [recovery](crate::recovery) has saved the state at a higher index. This snapshot is to replace the log.
     IndexRaised(SnapshotRef),
+    /// The worker's snapshot or upload is missing or corrupt. The replica should not lead until it reports
+    /// [`Applied`](Self::Applied) again.
+    WaitingForSnapshot,
 }
 
 /// The former name of `UnknownReason`.

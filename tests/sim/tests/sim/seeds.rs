@@ -77,6 +77,11 @@ fn a_leader_replaces_its_corrupt_copy_of_an_upload() {
 }
 
 #[test]
+fn a_leader_whose_followers_need_its_corrupt_snapshot_hands_over() {
+    attempt(1_001_799_429_828_007_117);
+}
+
+#[test]
 fn a_few_seeds_with_methods_keep_every_invariant() {
     for seed in METHODS_FROM..METHODS_FROM + QUICK {
         attempt(seed);

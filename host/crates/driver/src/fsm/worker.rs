@@ -406,10 +406,8 @@ impl Worker {
     fn stop(&mut self, stop: StopReason) {
         match stop {
             StopReason::PluginMissing(plugin) => self.waiting = Some(Wait::Plugin(plugin)),
-            StopReason::Gone(reason) => self.waiting = Some(Wait::Snapshot(reason, None)),
-            StopReason::ImageMissing(image, reason) => {
-                self.waiting = Some(Wait::Snapshot(reason, Some(image)));
-            }
+            StopReason::Gone(reason) => self.wait_for_snapshot(reason, None),
+            StopReason::ImageMissing(image, reason) => self.wait_for_snapshot(reason, Some(image)),
             StopReason::NoRoom(reason) => {
                 self.outbox.progress(Progress::NoRoom);
                 self.waiting = Some(Wait::Room(reason));
@@ -429,6 +427,11 @@ impl Worker {
                 self.halt(reason);
             }
         }
+    }
+
+    fn wait_for_snapshot(&mut self, reason: String, image: Option<Digest>) {
+        self.outbox.progress(Progress::WaitingForSnapshot);
+        self.waiting = Some(Wait::Snapshot(reason, image));
     }
 
     fn halt(&mut self, reason: String) {

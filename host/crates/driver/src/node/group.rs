@@ -273,6 +273,7 @@ impl Group {
             Progress::NotCreated => self.proposals.creation.report_missing(),
             Progress::NoRoom => self.on_disk_full(turn),
             Progress::Starved(reason) => self.on_out_of_memory(turn, reason),
+            Progress::WaitingForSnapshot => self.on_waiting_for_snapshot(turn),
             Progress::RowBytes(bytes) => self.snapshots.set_row_bytes(bytes),
             Progress::Halted(reason) => self.on_halted(turn, reason),
             Progress::Quarantined(quarantine) => self.on_quarantined(turn, quarantine.to_string()),
@@ -289,6 +290,7 @@ impl Group {
         self.replica.health.recover(Availability::Halted);
         self.replica.health.recover(Availability::Quarantined);
         self.replica.health.recover(Availability::Starved);
+        self.replica.health.is_waiting_for_snapshot = false;
         self.hand_over.reset_backoff();
         // The worker has resumed after stalling at the end of the log.
         if index == self.replica.indexes.applied() {
@@ -376,6 +378,16 @@ impl Group {
             .degrade(Availability::Starved, reason.clone());
         self.proposals
             .refuse_queued(turn, &NotApplied::Starved { reason });
+    }
+
+    /// Handles a worker whose snapshot or upload is missing or corrupt. As leader, the replica might never be repaired:
+    /// it installs a peer's snapshot only up to its commit index, and the followers that it needs to commit may need
+    /// its corrupt snapshot.
+    fn on_waiting_for_snapshot(&mut self, turn: &mut Turn<'_>) {
+        if !self.replica.health.is_stalled() {
+            self.hand_over.schedule(&self.replica, turn);
+        }
+        self.replica.health.is_waiting_for_snapshot = true;
     }
 
     /// Passes `input` to the core and performs the resulting effects.

@@ -297,6 +297,8 @@ fn a_damaged_snapshot_is_waited_out_and_replaced_by_a_newer_one() {
         "{:?}",
         rig.status().state
     );
+    let waiting = Report::Progress(Progress::WaitingForSnapshot);
+    assert!(rig.reports.contains(&waiting));
 
     sound.snapshots.copy_to(&rig.snapshots);
     rig.worker.push(Task::Install { snapshot: newer });

@@ -31,6 +31,8 @@ pub(super) struct Health {
     /// The reason for refusing commands after failed checkpoints let the log reach its limit. Only a successful
     /// checkpoint clears this, regardless of the worker's state.
     pub(super) suspended: Option<String>,
+    /// Whether the worker waits for another node's snapshot. The repair is usually quick, so commands are not refused.
+    pub(super) is_waiting_for_snapshot: bool,
 }
 
 impl Health {
@@ -54,13 +56,14 @@ impl Health {
 
     /// Returns true if the local state machine is stalled for a reason that may not affect other replicas.
     pub(super) fn is_stalled(&self) -> bool {
-        matches!(
-            self.availability,
-            Availability::NoRoom
-                | Availability::Starved
-                | Availability::Halted
-                | Availability::Quarantined
-        )
+        self.is_waiting_for_snapshot
+            || matches!(
+                self.availability,
+                Availability::NoRoom
+                    | Availability::Starved
+                    | Availability::Halted
+                    | Availability::Quarantined
+            )
     }
 
     pub(super) fn is_stopped(&self) -> bool {

@@ -228,6 +228,20 @@ fn a_leader_without_memory_hands_over_at_once_and_not_whenever_it_says_so() {
 }
 
 #[test]
+fn a_leader_that_waits_for_a_snapshot_hands_over_until_its_worker_resumes() {
+    let mut bench = of_three();
+    let out = bench.turn([worker(Progress::WaitingForSnapshot)]);
+    assert_eq!(handed_to(&out).collect::<Vec<_>>(), [NodeId(2)]);
+    come_back(&mut bench, 2);
+    bench.turn([worker(Progress::Applied(0))]);
+    for second in 1..30 {
+        bench.now = Instant(second * SECOND);
+        let out = bench.turn([matched(2, 3), matched(3, 3)]);
+        assert_eq!(handed_to(&out).count(), 0, "{second}");
+    }
+}
+
+#[test]
 fn leadership_that_comes_back_to_a_halted_state_machine_stays_for_longer_each_time() {
     let mut bench = of_three();
     bench.turn([worker(Progress::Halted("host fault".into()))]);
