@@ -48,7 +48,7 @@ pub use log::{
 };
 pub use node::{
     Entropy, Event, GroupStatus, LeaderChange, Node, NodeConfig, Outbox, ReplicaKind, SendSnapshot,
-    Stranger, Unfit,
+    SnapshotCondition, Stranger, Unfit,
 };
 pub use run::{Proposal, Run, Sequence};
 pub use snapshot::{

@@ -29,7 +29,7 @@ use crate::operations::OperationId;
 
 pub use first_state::has_first_state;
 pub use forced::{ForcedEntries, link_holds};
-pub use plan::{PlanError, RecoveryPlan, Survey, Survivor};
+pub use plan::{PlanError, RecoveryPlan, Survey, Survivor, stranded_voters};
 pub use settlement::OperationEvidence;
 
 /// Distance of a forced term from the highest known term. Lost nodes may have held further elections.

@@ -8,7 +8,7 @@ use coracle_it::Cluster;
 use crate::advice::quoted_commands;
 use crate::backups::{has, ok};
 
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_path_buf()];
     while let Some(folder) = folders.pop() {
@@ -26,7 +26,7 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 /// Changes one byte in every `step` of a file.
-fn damage(path: &Path, step: usize) {
+pub(crate) fn damage(path: &Path, step: usize) {
     let mut bytes = std::fs::read(path).unwrap();
     for position in (step / 2..bytes.len()).step_by(step) {
         bytes[position] ^= 0x40;

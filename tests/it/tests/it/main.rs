@@ -65,6 +65,7 @@ mod scripts;
 mod sessions;
 mod shutdown;
 mod snapshots;
+mod stranded;
 mod table_space;
 mod tables;
 mod tenants;

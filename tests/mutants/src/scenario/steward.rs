@@ -8,7 +8,7 @@ use coracle_driver::fsm::{Totals, WorkerState, WorkerStatus};
 use coracle_driver::steward::{
     Peer, ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, View,
 };
-use coracle_driver::{Event, GroupStatus};
+use coracle_driver::{Event, GroupStatus, SnapshotCondition};
 use coracle_proto::{
     Configuration, GroupId, HardState, Index, Instant, LogId, NodeId, PeerStatus, ProgressState,
     Role, Status,
@@ -152,6 +152,7 @@ fn leader(group: GroupId) -> GroupStatus {
         raft,
         applied: LAST,
         snapshot: None,
+        snapshot_condition: SnapshotCondition::Intact,
         floor: LogId::default(),
         queued: 0,
         stopped: None,

@@ -8,7 +8,7 @@ use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::operations::{OperationAction, OperationKind, Preparation, member_step};
 use coracle_driver::payload::{Attachment, Body};
 use coracle_driver::steward::{ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, View};
-use coracle_driver::{Event, GroupStatus};
+use coracle_driver::{Event, GroupStatus, SnapshotCondition};
 use coracle_proto::{GroupId, HardState, Instant, LogId, NodeId, ReplicaId, Role, Status};
 
 use super::cluster::{Cluster, DirectoryId, Engine, Proposal, ProposalId};
@@ -191,6 +191,7 @@ fn leader_status(worker: &WorkerStatus) -> GroupStatus {
         },
         applied: worker.applied,
         snapshot: None,
+        snapshot_condition: SnapshotCondition::Intact,
         floor: LogId::default(),
         queued: 0,
         stopped: None,

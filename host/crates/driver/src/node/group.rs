@@ -11,6 +11,7 @@ mod catch_up;
 mod changes;
 mod checkpoint;
 mod creation;
+mod damage;
 mod founding;
 mod hand_over;
 mod indexes;
@@ -181,6 +182,7 @@ impl Group {
             group: self.replica.group,
             applied: self.replica.indexes.applied(),
             snapshot: self.snapshots.newest().cloned(),
+            snapshot_condition: self.snapshots.condition(&raft),
             floor: raft.floor,
             raft,
             queued: self.proposals.queue.len(),

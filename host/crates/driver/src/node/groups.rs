@@ -189,9 +189,7 @@ impl Groups<'_> {
             }
             Event::SnapshotDamaged { group, last } => {
                 self.with(turn, group, |hosted, turn| {
-                    hosted
-                        .snapshots
-                        .on_damaged(&hosted.replica, &mut hosted.proposals, turn, last)
+                    hosted.on_snapshot_damaged(turn, last);
                 });
             }
             Event::PeerDown(node) => self.on_peer_down(turn, node),

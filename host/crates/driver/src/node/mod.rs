@@ -39,7 +39,7 @@ pub use fitness::Unfit;
 pub use group::ReplicaKind;
 pub use outbox::{LeaderChange, Outbox, SendSnapshot, Stranger};
 pub use random::Entropy;
-pub use status::GroupStatus;
+pub use status::{GroupStatus, SnapshotCondition};
 
 /// Consensus for all groups of one process.
 #[derive(Debug)]

@@ -9,9 +9,9 @@ use coracle_proto::{Index, LogId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use super::{Recovery, unused_index};
-use crate::GroupStatus;
 use crate::directory::{DirectoryState, Fsm};
 use crate::fsm::{WorkerState, WorkerStatus};
+use crate::{GroupStatus, SnapshotCondition};
 
 /// The nodes that have answered, each with its replica of the fsm if it has one.
 pub type Survey = BTreeMap<NodeId, Option<Survivor>>;
@@ -26,6 +26,9 @@ pub struct Survivor {
     pub knows_leader: bool,
     /// The voters in its latest configuration. A joint configuration has two sets.
     pub quorums: Vec<BTreeSet<NodeId>>,
+    /// The last compacted entry, if the snapshot is corrupt. The replica cannot update a follower that lacks this entry.
+    #[serde(default)]
+    pub damaged_floor: Option<LogId>,
 }
 
 impl Survivor {
@@ -52,6 +55,8 @@ impl Survivor {
                 .filter(|voters| !voters.is_empty())
                 .map(nodes)
                 .collect(),
+            damaged_floor: (status.snapshot_condition != SnapshotCondition::Intact)
+                .then_some(status.floor),
         }
     }
 }
@@ -152,7 +157,31 @@ impl RecoveryPlan {
     }
 }
 
-/// Returns true if the nodes that answer have a leader with a majority, or can elect one.
+/// Returns the voters that need a snapshot, if every voter that could send one has found its own to be corrupt. Such
+/// *stranded* voters still vote, but cannot store new entries.
+pub fn stranded_voters(survey: &Survey) -> BTreeSet<NodeId> {
+    let replicas = survey
+        .iter()
+        .filter_map(|(node, replica)| Some((*node, replica.as_ref()?)));
+    let voters = replicas.filter(|(node, replica)| {
+        !replica.is_witness && replica.quorums.iter().any(|voters| voters.contains(node))
+    });
+    let lowest_floor = || {
+        let (_, newest) = voters.clone().max_by_key(|(_, replica)| replica.last)?;
+        let floor = newest.damaged_floor?;
+        let mut current = voters.clone().filter(|(_, replica)| replica.last >= floor);
+        current.try_fold(floor, |lowest, (_, replica)| {
+            Some(lowest.min(replica.damaged_floor?))
+        })
+    };
+    let floor = lowest_floor().unwrap_or_default();
+    voters
+        .filter(|(_, replica)| replica.last < floor)
+        .map(|(node, _)| node)
+        .collect()
+}
+
+/// Returns true if the nodes that answer have a leader that can commit, or can elect one.
 fn can_elect(survey: &Survey) -> bool {
     let full = survey
         .values()
@@ -161,8 +190,10 @@ fn can_elect(survey: &Survey) -> bool {
     let Some(candidate) = full.max_by_key(|replica| replica.last) else {
         return false;
     };
+    let stranded = stranded_voters(survey);
     // A witness with a newer log refuses its vote, and cannot lead either.
     let supports = |node: &&NodeId| match survey.get(*node) {
+        _ if stranded.contains(*node) => false,
         Some(Some(replica)) => candidate.knows_leader || replica.last <= candidate.last,
         Some(None) => true,
         None => false,

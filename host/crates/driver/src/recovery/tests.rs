@@ -72,6 +72,7 @@ fn survivor(term: u64, index: u64) -> Survivor {
         is_witness: false,
         knows_leader: false,
         quorums: vec![nodes(&[1, 2, 3, 4, 5])],
+        damaged_floor: None,
     }
 }
 
@@ -174,6 +175,33 @@ fn a_recovery_requires_a_lost_majority_whose_removal_has_begun() {
             .missing_entries,
         3
     );
+}
+
+#[test]
+fn a_voter_that_needs_a_corrupt_snapshot_does_not_count_towards_the_majority() {
+    let state = directory(&[4, 5]);
+    let damaged = |floor| Survivor {
+        damaged_floor: Some(LogId {
+            term: 1,
+            index: floor,
+        }),
+        ..survivor(1, 90)
+    };
+    let source = |replicas| plan::<3>(&state, replicas).map(|plan| plan.recovery.source.0);
+    let behind = || survivor(1, 40);
+    assert_eq!(source([damaged(50), behind(), behind()]), Ok(1));
+    let stateless = || Survivor {
+        is_usable: false,
+        ..damaged(50)
+    };
+    assert_eq!(source([stateless(), behind(), stateless()]), Ok(2));
+    for repairable in [
+        [damaged(40), behind(), behind()],
+        [damaged(40), behind(), damaged(50)],
+        [survivor(1, 80), behind(), damaged(50)],
+    ] {
+        assert_eq!(source(repairable), Err(PlanError::HasMajority));
+    }
 }
 
 #[test]

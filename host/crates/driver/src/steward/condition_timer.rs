@@ -1,29 +1,40 @@
-//! Tracks how long nodes have met a condition.
+//! Tracks how long nodes or groups have met a condition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coracle_proto::{Instant, NodeId};
 
-/// The time since which each node has continuously met a condition.
-#[derive(Debug, Default)]
-pub(super) struct ConditionTimer(BTreeMap<NodeId, Instant>);
+/// The time since which each node or group has continuously met a condition.
+#[derive(Debug)]
+pub(super) struct ConditionTimer<Id = NodeId>(BTreeMap<Id, Instant>);
 
-impl ConditionTimer {
-    /// Records that exactly `nodes` meet the condition now. Returns those that have met it for at least `time`.
+impl<Id> Default for ConditionTimer<Id> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<Id: Ord + Copy> ConditionTimer<Id> {
+    /// Records that exactly `ids` meet the condition now. Returns those that have met it for at least `time`.
     pub(super) fn update(
         &mut self,
         now: Instant,
-        nodes: impl IntoIterator<Item = NodeId>,
+        ids: impl IntoIterator<Item = Id>,
         time: Duration,
-    ) -> Vec<NodeId> {
-        let since = |node| (node, self.0.get(&node).copied().unwrap_or(now));
-        self.0 = nodes.into_iter().map(since).collect();
+    ) -> Vec<Id> {
+        let since = |id| (id, self.0.get(&id).copied().unwrap_or(now));
+        self.0 = ids.into_iter().map(since).collect();
         let lasting = self
             .0
             .iter()
             .filter(|(_, since)| now.since(**since) >= time);
-        lasting.map(|(node, _)| *node).collect()
+        lasting.map(|(id, _)| *id).collect()
+    }
+
+    /// Returns those that met the condition at the last update.
+    pub(super) fn ids(&self) -> impl Iterator<Item = Id> {
+        self.0.keys().copied()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -87,6 +87,7 @@ impl NodeReconciler {
         let node_command = self.next_command(now, config, view, system);
         let leader_commands = node_command.into_iter().chain(self.orphans.turn(now, view));
         actions.extend(leader_commands.filter(|_| system.raft.role == Role::Leader));
+        actions.extend(self.orphans.drop_blocked(now, view));
         actions.extend(self.sync_address(config.node, directory, system));
         let wanted = self.wanted_system(now, directory, system);
         actions.extend(members::next_member_change(system, &wanted));

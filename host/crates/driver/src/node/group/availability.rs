@@ -31,7 +31,8 @@ pub(super) struct Health {
     /// The reason for refusing commands after failed checkpoints let the log reach its limit. Only a successful
     /// checkpoint clears this, regardless of the worker's state.
     pub(super) suspended: Option<String>,
-    /// Whether the worker waits for another node's snapshot. The repair is usually quick, so commands are not refused.
+    /// Whether the replica can continue only with another node's snapshot. The repair is usually quick, so commands
+    /// are not refused.
     pub(super) is_waiting_for_snapshot: bool,
 }
 

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use coracle_proto::{
-    Envelope, HardState, Index, Input, LogId, Message, PersistId, ReplicaId, SnapshotMeta, Term,
+    Envelope, HardState, Index, Input, LogId, Message, PersistId, ReplicaId, SnapshotMeta, Status,
+    Term,
 };
 
 use super::super::SendSnapshot;
@@ -14,18 +15,21 @@ use super::super::tail::{Tail, retained};
 use super::super::turn::is_node_write;
 use super::availability::Availability;
 use super::catch_up::CatchUps;
+use super::damage::Damage;
 use super::proposals::Proposals;
 use super::replica::Replica;
 use super::skips::Skips;
 use super::{Group, ReplicaKind, Turn};
 use crate::task::Task;
-use crate::{Floor, SnapshotRef, WriteKind};
+use crate::{Floor, SnapshotCondition, SnapshotRef, WriteKind};
 
 /// A group's snapshots, and the transfers, installations and compactions in progress.
 #[derive(Debug, Default)]
 pub(in crate::node) struct Snapshotting {
     /// This replica's newest snapshot.
     newest: Option<SnapshotRef>,
+    /// The last damage that was found. It is obsolete once there is a newer snapshot.
+    damage: Option<Box<Damage>>,
     /// The snapshot that the durable floor references.
     durable: Option<SnapshotRef>,
     /// The last requested floor, which may not be durable yet.
@@ -63,6 +67,13 @@ impl Snapshotting {
         self.newest.as_ref()
     }
 
+    pub(super) fn condition(&self, raft: &Status) -> SnapshotCondition {
+        match self.damage.as_ref().zip(self.newest()) {
+            Some((damage, newest)) if damage.last == newest.last => damage.condition(raft),
+            _ => SnapshotCondition::Intact,
+        }
+    }
+
     /// Returns the last requested floor.
     pub(super) fn floor(&self) -> Index {
         self.floor
@@ -92,6 +103,9 @@ impl Snapshotting {
         let newest = newest.filter(|_| replica.health.availability != Availability::Quarantined);
         match newest.filter(|_| !turn.shared.down.contains(&to.node)) {
             Some(newest) => {
+                if let Some(damage) = &mut self.damage {
+                    damage.needed_by.insert(to.node);
+                }
                 let snapshot = self.catch_ups.begin(to, newest);
                 turn.out.snapshots.push(SendSnapshot {
                     group: replica.group,
@@ -167,7 +181,7 @@ impl Snapshotting {
 
     /// Requests a checkpoint to replace a corrupt snapshot. Otherwise, a follower that needs the snapshot would wait
     /// for the next regular checkpoint, which an idle group never takes.
-    pub(in crate::node) fn on_damaged(
+    fn on_damaged(
         &mut self,
         replica: &Replica,
         proposals: &mut Proposals,
@@ -177,6 +191,9 @@ impl Snapshotting {
         self.catch_ups.clear();
         let newest = self.newest.as_ref();
         if newest.is_some_and(|newest| newest.last == last) {
+            if self.damage.as_ref().is_none_or(|known| known.last != last) {
+                self.damage = Some(Box::new(Damage::new(last)));
+            }
             replica.send_task(turn, Task::SnapshotDamaged);
             proposals.checkpoint.report(false);
         }
@@ -229,6 +246,7 @@ impl Snapshotting {
         // This replica's previous state may have been wrong, and may belong to another plugin.
         self.catch_ups.clear();
         proposals.callers.forget();
+        self.damage = None;
         if is_other_file || (newer && last.index > self.floor) {
             self.newest = Some(snapshot.clone());
             if let Some(floor) = self.floor_below(replica, turn, snapshot.clone()) {
@@ -328,6 +346,17 @@ impl Group {
         }
     }
 
+    /// Handles a corrupt snapshot. A leader that cannot commit a new one hands over, since another voter may have an
+    /// intact snapshot for the followers.
+    pub(in crate::node) fn on_snapshot_damaged(&mut self, turn: &mut Turn<'_>, last: LogId) {
+        self.snapshots
+            .on_damaged(&self.replica, &mut self.proposals, turn, last);
+        let condition = self.snapshots.condition(&self.replica.raft.status());
+        if condition == SnapshotCondition::BlocksCommits {
+            self.on_waiting_for_snapshot(turn);
+        }
+    }
+
     pub(in crate::node) fn on_snapshot_sent(
         &mut self,
         turn: &mut Turn<'_>,
@@ -335,7 +364,10 @@ impl Group {
         delivered: bool,
     ) {
         match delivered {
-            true => self.snapshots.catch_ups.delivered(to),
+            true => {
+                self.snapshots.damage = None;
+                self.snapshots.catch_ups.delivered(to);
+            }
             false => self
                 .snapshots
                 .catch_ups

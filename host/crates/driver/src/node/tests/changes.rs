@@ -6,6 +6,7 @@ use coracle_proto::{
 };
 
 use super::rig::*;
+use crate::SnapshotCondition;
 use crate::divergence::{ChainVerdict, Finding, Quarantine};
 use crate::node::{Event, Outbox};
 use crate::payload::Body;
@@ -239,6 +240,43 @@ fn a_leader_that_waits_for_a_snapshot_hands_over_until_its_worker_resumes() {
         let out = bench.turn([matched(2, 3), matched(3, 3)]);
         assert_eq!(handed_to(&out).count(), 0, "{second}");
     }
+}
+
+#[test]
+fn a_leader_with_a_corrupt_snapshot_hands_over_only_if_its_majority_needs_the_snapshot() {
+    let mut bench = of_three();
+    bench.config(|config| config.retained_entries = 0);
+    for waiter in 0..4 {
+        let out = bench.turn([propose(waiter, b"x")]);
+        bench.persist(&out);
+    }
+    let reply = |node, outcome| from_node(node, 1, Message::AppendReply(outcome));
+    let current = || reply(2, AppendOutcome::Matched { index: 5 });
+    let last = LogId { term: 1, index: 5 };
+    bench.turn([current()]);
+    let out = bench.turn([applied(5), worker(Progress::Checkpointed(snapshot(last)))]);
+    bench.persist(&out);
+    let damaged = || Event::SnapshotDamaged { group: GROUP, last };
+    let out = bench.turn([damaged()]);
+    bench.persist(&out);
+    let behind = || {
+        let (rejected, hint) = (5, LogId { term: 1, index: 1 });
+        reply(3, AppendOutcome::Rejected { rejected, hint })
+    };
+    assert_eq!(bench.turn([behind()]).snapshots.len(), 1);
+    bench.turn([damaged()]);
+    let condition = |bench: &Bench| bench.node.status(GROUP).unwrap().snapshot_condition;
+    assert_eq!(condition(&bench), SnapshotCondition::Damaged);
+
+    for step in 1..40 {
+        bench.now = Instant(step * SECOND / 10);
+        assert_eq!(bench.turn([behind()]).leadership, []);
+    }
+    let transferee = |bench: &Bench| bench.node.status(GROUP).unwrap().raft.transferee;
+    assert_eq!(condition(&bench), SnapshotCondition::BlocksCommits);
+    assert_eq!(transferee(&bench), None);
+    bench.turn([damaged()]);
+    assert_eq!(transferee(&bench), Some(replica(2)));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::fsm::WorkerState;
 use crate::steward::members::first_epoch;
 use crate::steward::{ReconcileAction, ReconcileTask};
-use crate::{Event, Stranger};
+use crate::{Event, SnapshotCondition, Stranger};
 
 /// The group's own log has these members since entry `index`.
 fn report(group: u64, index: u64, voters: &[u64]) -> DirectoryCommand {
@@ -241,6 +241,31 @@ fn an_fsm_that_is_to_go_is_retired_in_its_own_log_before_the_directory_forgets_i
         rig.after(100),
         [command(DirectoryCommand::DropFsm { group })]
     );
+}
+
+#[test]
+fn an_fsm_is_dropped_once_a_corrupt_snapshot_has_blocked_its_retirement_for_a_while() {
+    for (condition, is_dropped) in [
+        (SnapshotCondition::Damaged, false),
+        (SnapshotCondition::BlocksCommits, true),
+    ] {
+        let (mut rig, group) = (Rig::new(1), GroupId(9));
+        rig.create(9);
+        rig.group(9, &[1, 2, 3]);
+        rig.worker(9, WorkerState::Running);
+        rig.lead(9);
+        rig.view.groups.get_mut(&group).unwrap().snapshot_condition = condition;
+        let drop = command(DirectoryCommand::DropFsm { group });
+        assert!(!rig.turn().contains(&drop) && !rig.after(60_000).contains(&drop));
+
+        let name = "kv9".to_owned();
+        rig.apply(10, DirectoryCommand::RetireFsm { name });
+        let retire = ReconcileAction::Begin(ReconcileTask::Retire(group));
+        assert_eq!(rig.turn(), std::slice::from_ref(&retire));
+        rig.end(&retire, false);
+        assert_eq!(rig.after(39_900), []);
+        assert_eq!(rig.after(1_000).contains(&drop), is_dropped);
+    }
 }
 
 #[test]

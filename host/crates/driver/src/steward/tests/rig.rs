@@ -13,7 +13,7 @@ use crate::fsm::{Totals, WorkerState, WorkerStatus};
 use crate::steward::{
     Fetch, Peer, ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, TaskOutcome, View,
 };
-use crate::{Event, GroupStatus};
+use crate::{Event, GroupStatus, SnapshotCondition};
 
 pub(super) const PLUGIN: Digest = Digest([3; 32]);
 pub(super) const LAST: Index = 1000;
@@ -103,6 +103,7 @@ impl Rig {
             },
             applied: LAST,
             snapshot: None,
+            snapshot_condition: SnapshotCondition::Intact,
             floor: LogId::default(),
             queued: 0,
             stopped: None,

@@ -3,7 +3,7 @@
 //! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
 //! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -44,8 +44,12 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What restores need from the health monitor, which belongs to a higher layer.
 pub(crate) trait HaltedFsms: Debug + Send + Sync {
-    /// Returns the commit index of each fsm that has a quorum, but is halted on every voter that answers.
-    fn halted_fsms(&self, deadline: Instant) -> BoxFuture<'_, BTreeMap<GroupId, Index>>;
+    /// Returns the commit index of each `wanted` fsm that has a quorum, but no voter that can apply another entry.
+    fn halted_fsms(
+        &self,
+        wanted: BTreeSet<GroupId>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, BTreeMap<GroupId, Index>>;
 }
 
 /// Begins restores on whichever node a client has reached.
@@ -195,13 +199,15 @@ impl RestoreRequests {
             .first()
             .map(|first| tenant_of(&first.fsm).to_owned());
         let (mut states, mut links, mut bytes) = (Vec::new(), Vec::new(), 0_u64);
-        let halted = match request
+        let replaced: BTreeSet<GroupId> = request
             .fsms
             .iter()
-            .any(|wanted| wanted.create.is_none() && !wanted.fresh)
-        {
-            true => self.health.halted_fsms(deadline).await,
-            false => BTreeMap::new(),
+            .filter(|wanted| wanted.create.is_none() && !wanted.fresh)
+            .filter_map(|wanted| Some(self.cluster.directory().fsm(&wanted.fsm)?.group))
+            .collect();
+        let halted = match replaced.is_empty() {
+            true => BTreeMap::new(),
+            false => self.health.halted_fsms(replaced, deadline).await,
         };
         let mut space = RequiredSpace::default();
         for wanted in request.fsms {

@@ -8,7 +8,7 @@ use coracle_proto::{GroupId, Index};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::Monitor;
+use super::{Monitor, Survey};
 use crate::server::deploy::restore_requests::HaltedFsms;
 
 impl Monitor {
@@ -29,34 +29,43 @@ impl Monitor {
             })
             .collect()
     }
+
+    /// Returns the commit index of a group that has a quorum, but no voter that can apply another entry.
+    async fn halted_at(&self, group: GroupId, survey: &Survey, deadline: Instant) -> Option<Index> {
+        let replicas = self.cluster.directory().fsm_of(group)?.1.present();
+        let voters = &replicas.voters | &replicas.witnesses;
+        let connected = voters.iter().filter(|node| self.peers.reaches(**node));
+        if connected.count() < majority(voters.len()) {
+            return None;
+        }
+        let (mut committed, mut running) = (None, BTreeSet::new());
+        for (node, report) in survey {
+            match report.halted.get(&group.0) {
+                _ if !replicas.voters.contains(node) => {}
+                Some(index) => committed = committed.max(Some(*index)),
+                None => _ = running.insert(*node),
+            }
+        }
+        let committed = committed?;
+        let is_halted = running.is_empty()
+            || running.is_subset(&self.recoveries.stranded(group, deadline).await);
+        is_halted.then_some(committed)
+    }
 }
 
 impl HaltedFsms for Monitor {
-    fn halted_fsms(&self, deadline: Instant) -> BoxFuture<'_, BTreeMap<GroupId, Index>> {
+    fn halted_fsms(
+        &self,
+        wanted: BTreeSet<GroupId>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, BTreeMap<GroupId, Index>> {
         Box::pin(async move {
-            let (survey, directory) = (self.survey(deadline).await, self.cluster.directory());
-            let halted_everywhere = |group: GroupId| {
-                let replicas = directory.fsm_of(group)?.1.present();
-                let voters = replicas.voters.iter().chain(&replicas.witnesses);
-                let connected = voters.clone().filter(|node| self.peers.reaches(**node));
-                if connected.count() < majority(voters.count()) {
-                    return None;
-                }
-                let reports = replicas.voters.iter().filter_map(|node| survey.get(node));
-                let committed: Option<Vec<Index>> = reports
-                    .map(|report| report.halted.get(&group.0).copied())
-                    .collect();
-                Some((group, committed?.into_iter().max()?))
-            };
-            let groups: BTreeSet<u64> = survey
-                .values()
-                .flat_map(|report| report.halted.keys().copied())
-                .collect();
-            groups
-                .into_iter()
-                .map(GroupId)
-                .filter_map(halted_everywhere)
-                .collect()
+            let (survey, mut halted) = (self.survey(deadline).await, BTreeMap::new());
+            for group in wanted {
+                let committed = self.halted_at(group, &survey, deadline).await;
+                halted.extend(committed.map(|index| (group, index)));
+            }
+            halted
         })
     }
 }

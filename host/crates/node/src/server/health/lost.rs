@@ -12,6 +12,7 @@ use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
 use tokio::time::{Instant, timeout_at};
 
+use super::availability::Voters;
 use super::verdict::name_list;
 use super::{ReplicaProblem, Survey};
 use crate::server::membership::recoveries::Recoveries;
@@ -26,6 +27,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 struct Situation {
     /// The nodes whose replicas are halted or damaged. A restart may repair the most recent replica.
     to_restart: Vec<NodeId>,
+    /// The reachable voters that cannot store entries, because they need a snapshot that is corrupt.
+    stranded: BTreeSet<NodeId>,
     /// The unreachable voters that could still be started.
     down: Vec<NodeId>,
     /// The nodes in `down` whose removal has not begun.
@@ -57,11 +60,18 @@ pub(super) async fn findings(
     deadline: Instant,
 ) -> Vec<Finding> {
     let deadline = halfway(deadline).min(Instant::now() + CHECK_TIMEOUT);
-    let mut lost = Vec::new();
+    let (mut lost, none) = (Vec::new(), BTreeSet::new());
     for (name, fsm) in directory.fsms.iter() {
-        if let Some(situation) = Situation::of(directory, fsm, survey, None) {
-            lost.push((name.as_str(), fsm, situation));
+        let mut situation = Situation::of(directory, fsm, survey, &none, None);
+        if situation.is_none()
+            && may_be_stranded(fsm, survey)
+            && Instant::now() < deadline
+            && let Ok(stranded) =
+                timeout_at(deadline, recoveries.stranded(fsm.group, deadline)).await
+        {
+            situation = Situation::of(directory, fsm, survey, &stranded, None);
         }
+        lost.extend(situation.map(|situation| (name.as_str(), fsm, situation)));
     }
     let mut situations = BTreeMap::<Situation, Vec<&str>>::new();
     for (name, fsm, mut situation) in lost {
@@ -71,7 +81,8 @@ pub(super) async fn findings(
             } else if Instant::now() < deadline
                 && let Ok(Some(obstacle)) =
                     timeout_at(deadline, recoveries.obstacle(fsm.group, deadline)).await
-                && let Some(revised) = Situation::of(directory, fsm, survey, Some(&obstacle))
+                && let Some(revised) =
+                    Situation::of(directory, fsm, survey, &situation.stranded, Some(&obstacle))
             {
                 situation = revised;
             }
@@ -84,12 +95,23 @@ pub(super) async fn findings(
         .collect()
 }
 
+/// Returns true if the fsm's majority depends on a voter that is not serving, while another voter is unreachable.
+fn may_be_stranded(fsm: &Fsm, survey: &Survey) -> bool {
+    let voters = Voters::of(fsm).all;
+    let reports = voters.iter().filter_map(|node| survey.get(node));
+    let serving = reports
+        .clone()
+        .filter(|report| !report.troubles.contains_key(&fsm.group.0));
+    reports.count() < voters.len() && serving.count() < majority(voters.len())
+}
+
 impl Situation {
     /// `obstacle` is the reason why a recovery would be refused, if known.
     fn of(
         directory: &DirectoryState,
         fsm: &Fsm,
         survey: &Survey,
+        stranded: &BTreeSet<NodeId>,
         obstacle: Option<&PlanError>,
     ) -> Option<Self> {
         let (present, members) = (fsm.present(), &directory.members);
@@ -102,7 +124,8 @@ impl Situation {
         );
         let (up, mut down): (Vec<NodeId>, Vec<NodeId>) =
             voters.iter().partition(|node| survey.contains_key(*node));
-        if source.is_none() && up.len() >= majority(voters.len()) {
+        let storing = up.iter().filter(|node| !stranded.contains(node));
+        if source.is_none() && storing.count() >= majority(voters.len()) {
             return None;
         }
         if let Some(PlanError::NotLeaving(nodes)) = obstacle {
@@ -164,6 +187,7 @@ impl Situation {
                 .copied()
                 .filter(|node| may_remove && members.check_staying(*node).is_ok())
                 .collect(),
+            stranded: stranded.clone(),
             to_salvage,
             needs_upgrade: false,
             down,
@@ -172,7 +196,13 @@ impl Situation {
     }
 
     fn finding(&self, directory: &DirectoryState, names: &[&str]) -> Finding {
-        const NO_MAJORITY: &str = "no majority of the voters is reachable";
+        let no_majority = match self.stranded.is_empty() {
+            true => "no majority of the voters is reachable".to_owned(),
+            false => format!(
+                "no majority can store entries, because the snapshot needed by {} is corrupt",
+                node_list(&Vec::from_iter(self.stranded.iter().copied()))
+            ),
+        };
         let name = match names {
             [name] => *name,
             _ => "FSM",
@@ -185,7 +215,7 @@ impl Situation {
             ),
             RecoveryState::Survivors(nodes) => (
                 Condition::Unavailable,
-                format!("{NO_MAJORITY}; a replica survives on {}", node_list(nodes)),
+                format!("{no_majority}; a replica survives on {}", node_list(nodes)),
                 format!(
                     "see what may be lost with `coracle fsm recover {name}`, and keep the rest with `coracle fsm \
                      recover {name} --yes`"
@@ -193,7 +223,7 @@ impl Situation {
             ),
             RecoveryState::Unusable(nodes) => (
                 Condition::Unavailable,
-                format!("{NO_MAJORITY}, and the replica on {} has no usable state", node_list(nodes)),
+                format!("{no_majority}, and the replica on {} has no usable state", node_list(nodes)),
                 "check the health again. If the replica remains unusable, restore the fsm from a backup: see \"An fsm \
                  has lost its majority\" in docs/operators/placement.md".to_owned(),
             ),
@@ -206,7 +236,7 @@ impl Situation {
             }
             RecoveryState::Lost(Some(backup)) => (
                 Condition::Unavailable,
-                format!("{NO_MAJORITY}, and no usable replica is reachable"),
+                format!("{no_majority}, and no usable replica is reachable"),
                 format!(
                     "check its newest scheduled backup with `coracle backup verify LOCATION --id {backup} --fsm \
                      {name}`. If that succeeds, run `coracle fsm remove {name}` and `coracle restore LOCATION --id \
@@ -216,7 +246,7 @@ impl Situation {
             RecoveryState::Lost(None) => (
                 Condition::Unavailable,
                 format!(
-                    "{NO_MAJORITY}, no usable replica is reachable, and the cluster knows of no backup"
+                    "{no_majority}, no usable replica is reachable, and the cluster knows of no backup"
                 ),
                 format!(
                     "check any backup of your own with `coracle backup verify LOCATION --fsm {name}`. Then run \
@@ -226,8 +256,8 @@ impl Situation {
             ),
             RecoveryState::Retiring => (
                 Condition::Degraded,
-                format!("the removal is waiting, because {NO_MAJORITY}"),
-                "wait 30 seconds for the removal to finish".to_owned(),
+                format!("the removal is waiting, because {no_majority}"),
+                "wait up to a minute for the removal to finish".to_owned(),
             ),
         };
         Finding::new(

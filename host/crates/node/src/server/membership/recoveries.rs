@@ -2,6 +2,7 @@
 //!
 //! A *recovery* restarts an fsm that has lost its majority from the best remaining replica, the *source*.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use coracle_driver::GroupStatus;
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, History};
 use coracle_driver::features::Feature;
 use coracle_driver::recovery::{
-    PlanError, RecoveryPlan, RecoveryStep, Survey, Survivor, has_first_state,
+    PlanError, RecoveryPlan, RecoveryStep, Survey, Survivor, has_first_state, stranded_voters,
 };
 use coracle_log::Reader;
 use coracle_proto::{GroupId, NodeId};
@@ -129,6 +130,11 @@ impl Recoveries {
         let directory = self.cluster.directory();
         let (_, fsm) = directory.fsm_of(group)?;
         RecoveryPlan::make(&directory, fsm, &survey, self.cluster.time.now() / 1000).err()
+    }
+
+    /// Returns the voters that wait for a snapshot that no voter can send. Returns none if a node does not answer.
+    pub(crate) async fn stranded(&self, group: GroupId, deadline: Instant) -> BTreeSet<NodeId> {
+        stranded_voters(&self.survey(group, deadline).await.unwrap_or_default())
     }
 
     /// Describes this node's replica of a group.
