@@ -159,6 +159,34 @@ fn a_backup_replaces_the_fsm_although_the_voters_without_a_state_are_a_majority(
 }
 
 #[test]
+fn a_directory_in_this_situation_is_reported() {
+    let settings = "\n[snapshot]\nretained_entries = 0\nentries = 4\n";
+    let mut cluster = Cluster::start_with(3, settings);
+    cluster.wait_for_leader();
+    cluster.stop(2);
+    for tenant in 0..20 {
+        ok(&cluster, &format!("tenant create t{tenant}"));
+    }
+    // Without n1, the directory can take no further snapshot.
+    cluster.kill(1);
+    eventually("n3 to notice the loss", || {
+        match cluster.status(3)?.leader {
+            Some(leader) => Err(format!("n{leader} leads")),
+            None => Ok(()),
+        }
+    });
+    for path in files(&cluster.data(3), "snapshot") {
+        damage(&path, 64);
+    }
+    cluster.start_node(2);
+
+    has(&remedy(&cluster, PROBLEM), "coracle recover");
+
+    cluster.start_node(1);
+    ok(&cluster, "health --wait 2m");
+}
+
+#[test]
 fn the_fsm_can_be_removed() {
     let cluster = without_current_state();
 

@@ -38,6 +38,8 @@ pub struct Worker {
     idle_task: Option<Task>,
     reclaim: SpaceReclaimer,
     is_reclaim_due: bool,
+    /// The index of a snapshot that was reported corrupt. While it is the newest, memory has the only intact state.
+    damaged_snapshot: Option<Index>,
     waiting: Option<Wait>,
     /// The entries that are about to be skipped, by requester.
     holds: BTreeMap<WaiterId, Index>,
@@ -71,6 +73,7 @@ impl Worker {
             idle_task: None,
             reclaim: SpaceReclaimer::default(),
             is_reclaim_due: false,
+            damaged_snapshot: None,
             waiting: None,
             holds: BTreeMap::new(),
             quarantine: None,
@@ -122,7 +125,12 @@ impl Worker {
             (Task::Install { snapshot }, _) => self.pending_snapshot = Some(snapshot),
             (Task::Rule(ruling), _) => self.on_chain_verdict(ruling),
             (Task::Saved, _) => {}
-            (Task::SnapshotDamaged, _) => self.applier.distrust_files(),
+            (Task::SnapshotDamaged, _) => {
+                self.damaged_snapshot = Some(self.applier.snapshots().index());
+                self.applier.distrust_files();
+                // A sleeping fsm may have lost its state, and then has to fetch a snapshot.
+                self.applier.guest_mut().wake();
+            }
             (task @ (Task::Rest | Task::Sleep), _) => self.idle_task = Some(task),
             (Task::Reclaim, _) => self.is_reclaim_due = true,
             (Task::Wake, _) => {
@@ -325,6 +333,7 @@ impl Worker {
             self.reclaim.step(applier)?;
         }
         match idle_task {
+            Some(Task::Sleep) if self.damaged_snapshot == Some(applier.snapshots().index()) => {}
             Some(Task::Sleep) if self.reclaim.delays_sleep(applier, outbox) => {}
             Some(Task::Sleep) => applier.sleep(outbox),
             Some(_) => applier.guest_mut().freeze_idle()?,
@@ -345,7 +354,7 @@ impl Worker {
         let Some(snapshot) = self.pending_snapshot.take() else {
             return Ok(());
         };
-        self.waiting = None;
+        (self.waiting, self.damaged_snapshot) = (None, None);
         let (last, base) = (snapshot.last.index, self.applier.guest().base());
         if last > self.applier.applied() {
             self.applier.install(snapshot, &mut self.outbox)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Recovery, unused_index};
 use crate::directory::{DirectoryState, Fsm};
-use crate::fsm::{WorkerState, WorkerStatus};
+use crate::fsm::{Mode, WorkerState, WorkerStatus};
 use crate::{GroupStatus, SnapshotCondition};
 
 /// The nodes that have answered, each with its replica of the fsm if it has one.
@@ -34,7 +34,10 @@ pub struct Survivor {
 impl Survivor {
     pub fn of(status: &GroupStatus, worker: Option<&WorkerStatus>) -> Self {
         let (raft, configuration) = (&status.raft, &status.raft.configuration);
+        let is_damaged = status.snapshot_condition != SnapshotCondition::Intact;
         let has_state = worker.is_some_and(|worker| match worker.state {
+            // Without a snapshot, only a loaded instance has the state.
+            _ if is_damaged => worker.state == WorkerState::Running && worker.mode != Mode::Asleep,
             WorkerState::Quarantined(_)
             | WorkerState::WaitingForSnapshot { .. }
             | WorkerState::Retired => false,
@@ -55,8 +58,7 @@ impl Survivor {
                 .filter(|voters| !voters.is_empty())
                 .map(nodes)
                 .collect(),
-            damaged_floor: (status.snapshot_condition != SnapshotCondition::Intact)
-                .then_some(status.floor),
+            damaged_floor: is_damaged.then_some(status.floor),
         }
     }
 }

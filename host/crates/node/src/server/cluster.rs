@@ -6,6 +6,7 @@
 
 mod changes;
 mod contact;
+mod damage;
 mod events;
 mod freshness;
 mod labeler;
@@ -31,6 +32,7 @@ use coracle_proto::{GroupId, Index, NodeId};
 
 use self::changes::ChangeNotifier;
 use self::contact::QuorumContact;
+use self::damage::DamagedSnapshots;
 use self::events::EventPublisher;
 use self::freshness::Freshness;
 use self::lag::Lag;
@@ -62,6 +64,7 @@ pub(super) struct ClusterView {
     pub(super) freshness: Freshness,
     /// Tracks which local replicas are lagging.
     pub(super) lag: Lag,
+    pub(super) damaged_snapshots: DamagedSnapshots,
     /// The groups whose outbox relay may need to start or stop.
     pub(super) link_changes: LinkChanges,
     /// The node's event stream.
@@ -98,6 +101,7 @@ impl ClusterView {
             time,
             freshness: Freshness::start(),
             lag: Lag::default(),
+            damaged_snapshots: DamagedSnapshots::default(),
             link_changes: LinkChanges::default(),
             events: EventPublisher::new(Events::new(config.node, metrics), directory.clone()),
             usage: Arc::new(Usage::new(directory.clone())),

@@ -88,6 +88,9 @@ pub(crate) struct Report {
     /// See [`Monitor::halted_here`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     halted: BTreeMap<u64, u64>,
+    /// The groups whose snapshot was recently found to be corrupt when another node needed it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    damaged: BTreeSet<GroupId>,
     /// The groups without a known leader.
     leaderless: BTreeSet<u64>,
     unexportable: BTreeSet<u64>,
@@ -507,6 +510,7 @@ impl Monitor {
             refuses_uploads: self.space.check(0, 0).is_err(),
             uses_reserve: self.settings.get().storage.use_reserve,
             halted: self.halted_here(),
+            damaged: self.cluster.damaged_snapshots.groups(),
             zone: self.settings.file.zone.clone(),
             commit_zones: self.settings.get().raft.commit_zones as usize,
             time: match self.cluster.time.read().standing {
@@ -565,7 +569,7 @@ impl Monitor {
         let survey = self.survey(deadline).await;
         let nodes = self.cluster.nodes.serving();
         let (directory, now) = (self.cluster.directory(), self.cluster.time.seconds());
-        let lost = lost::findings(&directory, &survey, &self.recoveries, deadline).await;
+        let lost = lost::findings(&directory, &nodes, &survey, &self.recoveries, deadline).await;
         let mut health = verdict::evaluate(&directory, &nodes, &survey, lost);
         operations::add(&mut health, &directory);
         limits::add(&mut health, &survey);

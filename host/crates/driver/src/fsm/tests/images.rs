@@ -268,6 +268,35 @@ fn a_snapshot_is_a_layer_on_the_last_one_unless_that_is_damaged_or_gone() {
 }
 
 #[test]
+fn an_fsm_with_a_corrupt_snapshot_stays_awake_until_it_has_another() {
+    let mut rig = Rig::imaged(100, &[]);
+    add(&mut rig, 1);
+    rig.checkpoint();
+    rig.tell(Task::SnapshotDamaged);
+    rig.tell(Task::Sleep);
+    assert_eq!(rig.status().mode, Mode::Imaged);
+
+    rig.checkpoint();
+    rig.tell(Task::Sleep);
+    assert_eq!(rig.status().mode, Mode::Asleep);
+}
+
+#[test]
+fn a_sleeping_fsm_notices_that_a_corrupt_snapshot_has_cost_its_state() {
+    let mut rig = Rig::imaged(100, &[]);
+    add(&mut rig, 1);
+    rig.checkpoint();
+    rig.tell(Task::Sleep);
+    rig.snapshots.remove_all();
+    rig.tell(Task::SnapshotDamaged);
+    let state = rig.status().state;
+    assert!(
+        matches!(state, WorkerState::WaitingForSnapshot { .. }),
+        "{state:?}"
+    );
+}
+
+#[test]
 fn a_layer_does_not_have_a_page_that_was_changed_and_changed_back() {
     let mut rig = Rig::imaged(1, &[]);
     let mut pages = |commands: &[&str]| {

@@ -189,6 +189,7 @@ impl Transfers {
                 target: LOG_TARGET, %group, %last,
                 "the snapshot is damaged on this disk; a new snapshot will be taken"
             );
+            self.cluster.damaged_snapshots.record(group);
             self.inbox.push(Event::SnapshotDamaged { group, last });
         }
         is_damaged

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use coracle_client::{Availability, AvailabilityList, FsmAvailability};
-use coracle_driver::directory::Fsm;
+use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, NodeId};
 
@@ -104,6 +104,20 @@ impl Voters {
             all: present.voters.union(&present.witnesses).copied().collect(),
             witnesses: present.witnesses.into_iter().collect(),
             coming: fsm.coming(),
+        }
+    }
+
+    /// Returns the voters of the cluster directory among `nodes`.
+    pub(super) fn of_directory(directory: &DirectoryState, nodes: &[NodeId]) -> Self {
+        let votes = |node: &NodeId| {
+            let member = directory.members.nodes.get(node);
+            member.is_none_or(|member| member.role.votes())
+        };
+        Self {
+            group: GroupId::SYSTEM,
+            all: nodes.iter().copied().filter(votes).collect(),
+            witnesses: Vec::new(),
+            coming: Vec::new(),
         }
     }
 

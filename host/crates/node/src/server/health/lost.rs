@@ -8,11 +8,11 @@ use std::time::Duration;
 use coracle_client::{Condition, Finding};
 use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_driver::recovery::PlanError;
-use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
+use coracle_proto::{GroupId, NodeId};
 use tokio::time::{Instant, timeout_at};
 
-use super::availability::Voters;
+use super::availability::{OutageCause, Voters};
 use super::verdict::name_list;
 use super::{ReplicaProblem, Survey};
 use crate::server::membership::recoveries::Recoveries;
@@ -55,23 +55,26 @@ enum RecoveryState {
 
 pub(super) async fn findings(
     directory: &DirectoryState,
+    nodes: &[NodeId],
     survey: &Survey,
     recoveries: &Recoveries,
     deadline: Instant,
 ) -> Vec<Finding> {
     let deadline = halfway(deadline).min(Instant::now() + CHECK_TIMEOUT);
+    let stranded = stranded_voters(survey, recoveries, deadline).await;
     let (mut lost, none) = (Vec::new(), BTreeSet::new());
+    let (voters, behind) = (
+        Voters::of_directory(directory, nodes),
+        stranded.get(&GroupId::SYSTEM),
+    );
+    if let Some(finding) = directory_finding(&voters, survey, behind.unwrap_or(&none)) {
+        return vec![finding];
+    }
     for (name, fsm) in directory.fsms.iter() {
-        let mut situation = Situation::of(directory, fsm, survey, &none, None);
-        if situation.is_none()
-            && may_be_stranded(fsm, survey)
-            && Instant::now() < deadline
-            && let Ok(stranded) =
-                timeout_at(deadline, recoveries.stranded(fsm.group, deadline)).await
-        {
-            situation = Situation::of(directory, fsm, survey, &stranded, None);
+        let stranded = stranded.get(&fsm.group).unwrap_or(&none);
+        if let Some(situation) = Situation::of(directory, fsm, survey, stranded, None) {
+            lost.push((name.as_str(), fsm, situation));
         }
-        lost.extend(situation.map(|situation| (name.as_str(), fsm, situation)));
     }
     let mut situations = BTreeMap::<Situation, Vec<&str>>::new();
     for (name, fsm, mut situation) in lost {
@@ -95,14 +98,49 @@ pub(super) async fn findings(
         .collect()
 }
 
-/// Returns true if the fsm's majority depends on a voter that is not serving, while another voter is unreachable.
-fn may_be_stranded(fsm: &Fsm, survey: &Survey) -> bool {
-    let voters = Voters::of(fsm).all;
-    let reports = voters.iter().filter_map(|node| survey.get(node));
-    let serving = reports
-        .clone()
-        .filter(|report| !report.troubles.contains_key(&fsm.group.0));
-    reports.count() < voters.len() && serving.count() < majority(voters.len())
+/// Returns the voters that wait for a snapshot that no voter can send, for the groups with recent damage.
+async fn stranded_voters(
+    survey: &Survey,
+    recoveries: &Recoveries,
+    deadline: Instant,
+) -> BTreeMap<GroupId, BTreeSet<NodeId>> {
+    let mut stranded = BTreeMap::new();
+    for group in BTreeSet::from_iter(survey.values().flat_map(|report| &report.damaged)) {
+        match timeout_at(deadline, recoveries.stranded(*group, deadline)).await {
+            Ok(voters) => stranded.insert(*group, voters),
+            Err(_) => break,
+        };
+    }
+    stranded
+}
+
+/// Returns a finding if the majority of the cluster directory depends on stranded voters. Only an offline recovery
+/// helps then, because every online remedy changes the directory.
+fn directory_finding(
+    voters: &Voters,
+    survey: &Survey,
+    stranded: &BTreeSet<NodeId>,
+) -> Option<Finding> {
+    let stores = |node: &&NodeId| survey.contains_key(node) && !stranded.contains(node);
+    let has_majority = voters.all.iter().filter(stores).count() >= majority(voters.all.len());
+    (!has_majority && !stranded.is_empty()).then(|| {
+        let problem = format!("the directory: {}", why_no_majority(stranded));
+        Finding::new(
+            Condition::Unavailable,
+            problem,
+            OutageCause::Majority.remedy(),
+        )
+    })
+}
+
+fn why_no_majority(stranded: &BTreeSet<NodeId>) -> String {
+    match stranded.is_empty() {
+        true => OutageCause::Majority.problem().to_owned(),
+        false => format!(
+            "no majority can store entries, because the snapshot needed by {} is corrupt",
+            node_list(&Vec::from_iter(stranded.iter().copied()))
+        ),
+    }
 }
 
 impl Situation {
@@ -196,13 +234,7 @@ impl Situation {
     }
 
     fn finding(&self, directory: &DirectoryState, names: &[&str]) -> Finding {
-        let no_majority = match self.stranded.is_empty() {
-            true => "no majority of the voters is reachable".to_owned(),
-            false => format!(
-                "no majority can store entries, because the snapshot needed by {} is corrupt",
-                node_list(&Vec::from_iter(self.stranded.iter().copied()))
-            ),
-        };
+        let no_majority = why_no_majority(&self.stranded);
         let name = match names {
             [name] => *name,
             _ => "FSM",

@@ -126,19 +126,7 @@ pub(super) fn evaluate(
     survey: &Survey,
     lost: Vec<Finding>,
 ) -> Health {
-    let votes = |node: &NodeId| {
-        directory
-            .members
-            .nodes
-            .get(node)
-            .is_none_or(|member| member.role.votes())
-    };
-    let system = Voters {
-        group: GroupId::SYSTEM,
-        all: nodes.iter().copied().filter(votes).collect(),
-        witnesses: Vec::new(),
-        coming: Vec::new(),
-    };
+    let system = Voters::of_directory(directory, nodes);
     let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
     let fsms = fsms.map(|(name, fsm)| (name.as_str(), Voters::of(fsm)));
     evaluate_groups(
