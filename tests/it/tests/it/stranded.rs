@@ -1,4 +1,4 @@
-//! Tests fsms whose majority includes a lagging voter, while the leader's snapshot for that voter is corrupt.
+//! Tests the remedies for a group that has lost nodes and has a corrupt snapshot, which a lagging voter may need.
 
 use coracle_client::FsmState;
 use coracle_it::{Cluster, TOKEN, eventually, eventually_for};
@@ -6,6 +6,7 @@ use coracle_it::{Cluster, TOKEN, eventually, eventually_for};
 use crate::advice::{follow, remedy, wait_until_current};
 use crate::backups::{by, has, ok};
 use crate::damage::{damage, files};
+use crate::probe::metric;
 
 const CONFLICT: i32 = 6;
 const PROBLEM: &str = "the snapshot needed by n2 is corrupt";
@@ -156,6 +157,34 @@ fn a_backup_replaces_the_fsm_although_the_voters_without_a_state_are_a_majority(
 
     assert_serves(&cluster, "saved");
     wait_for_fsms(&cluster, 3, &["kv"]);
+}
+
+#[test]
+fn a_sleeping_replica_with_an_unread_corrupt_snapshot_is_not_recovered_from() {
+    let settings = "\n[snapshot]\nretained_entries = 0\nsleep_after_ms = 1000\n";
+    let mut cluster = Cluster::start_with(3, settings);
+    cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "fsm place kv --node n2,n3");
+    ok(&cluster, "apply kv put boat paid");
+    let index: u64 = ok(&cluster, "snapshot take kv").parse().unwrap();
+    eventually("the replica to sleep", || {
+        let status = cluster.fsm_status(2, "kv")?;
+        let bytes = metric(&cluster, 2, "coracle_fsm_memory_bytes{fsm=\"kv\"}");
+        let sleeps = status.first_index >= index && bytes == 0.0;
+        sleeps.then_some(()).ok_or(format!("{status:?}"))
+    });
+    cluster.kill(3);
+    corrupt_snapshot(&cluster, 2);
+    cluster.wait_for_leader();
+
+    remedy(&cluster, "no usable replica is reachable");
+    has(
+        &by(&cluster, TOKEN, "fsm recover kv", CONFLICT),
+        "no reachable node has a usable replica",
+    );
+
+    cluster.start_node(3);
+    assert_serves(&cluster, "paid");
 }
 
 #[test]

@@ -18,7 +18,9 @@ use coracle_client::Code;
 use coracle_contract::Reply;
 use coracle_driver::divergence::ChainReport;
 use coracle_driver::events::Feed;
-use coracle_driver::fsm::{Published, QueryError, RequiredLimits, Trap, Worker, WorkerStatus};
+use coracle_driver::fsm::{
+    Mode, Published, QueryError, RequiredLimits, Trap, Worker, WorkerState, WorkerStatus,
+};
 use coracle_driver::links::LinkView;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
@@ -33,6 +35,7 @@ use self::record::{CheckRecord, ExportProblem};
 use self::savers::{SaverActor, Savers};
 use self::workers::{WorkerActor, WorkerMessage};
 use crate::server::alarm::Alarm;
+use crate::server::cluster::ClusterView;
 use crate::server::rpc::{Failure, FailureKind};
 
 mod busy;
@@ -165,6 +168,28 @@ impl Fsms {
             Err(WorkerMessage::Task(task)) => Some(task),
             _ => None,
         }
+    }
+
+    /// Wakes a sleeping fsm, and waits until it has loaded its state or failed to. Returns false if it still sleeps.
+    pub(super) async fn wake(
+        &self,
+        cluster: &ClusterView,
+        group: GroupId,
+        deadline: Instant,
+    ) -> bool {
+        let sleeps = |status: &Arc<WorkerStatus>| {
+            status.mode == Mode::Asleep && status.state == WorkerState::Running
+        };
+        let is_asleep = || cluster.workers.get(group).as_ref().is_some_and(sleeps);
+        if !is_asleep() {
+            return true;
+        }
+        if let Some(mut status) = cluster.workers.watch(group)
+            && self.send(group, Task::Wake).is_none()
+        {
+            let _awake = timeout_at(deadline, status.wait_for(|status| !sleeps(status))).await;
+        }
+        !is_asleep()
     }
 
     /// Runs `read` on the worker's thread between two entries, so it must be quick. `wakes`: wake a sleeping fsm first.

@@ -286,7 +286,7 @@ async fn execute(services: &Services, from: NodeId, call: Call) -> Result<CallRe
         FinishAuthority(request) => services.rotation.finish_authority_here(request.force, deadline).await?,
 
         Skip(request) => services.skips.skip_here(request, deadline).await?,
-        Survivor(request) => json_reply(&services.recoveries.survivor_here(request.group).await?),
+        Survivor(request) => json_reply(&services.recoveries.survivor_here(request.group, deadline).await?),
         IsStuck(request) => services.skips.hold(request, deadline).await?,
         Testify(request) => services.divergence.report_chains(&request.at),
         Rule(request) => services.divergence.apply_verdict_here(request.group, request.ruling, deadline).await?,

@@ -9,13 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_client::wire::{Answer, Answers};
 use coracle_client::{Barrier, Consistency, QueryOptions};
-use coracle_driver::fsm::{Mode, WorkerState, WorkerStatus};
 use coracle_driver::operations::FROZEN;
 use coracle_driver::shares::Work;
-use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use futures_util::future::join_all;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::api::{ApiError, Caller, Message, Queried};
 use crate::server::cluster::ClusterView;
@@ -364,7 +362,8 @@ impl Queries {
             .wait_applied(group, min_index, deadline)
             .await?;
         self.replicas.check_filled(group)?;
-        self.wake(group, deadline).await;
+        // The reader would otherwise load a separate copy of the image. If the fsm does not wake, the query reports why.
+        self.fsms.wake(&self.cluster, group, deadline).await;
         let mut results = self.fsms.query(group, batch, min_index, deadline).await?;
         // If the replica was removed meanwhile, "not yet" cannot be distinguished from a refusal.
         let status = self
@@ -379,20 +378,6 @@ impl Queries {
             failures.for_each(|failure| failure.index = None);
         }
         Ok(results)
-    }
-
-    /// Wakes a sleeping fsm, so that its reader does not load a separate copy of the image.
-    async fn wake(&self, group: GroupId, deadline: Instant) {
-        let sleeps = |status: &Arc<WorkerStatus>| {
-            status.mode == Mode::Asleep && status.state == WorkerState::Running
-        };
-        if self.cluster.workers.get(group).as_ref().is_some_and(sleeps)
-            && let Some(mut status) = self.cluster.workers.watch(group)
-            && self.fsms.send(group, Task::Wake).is_none()
-        {
-            // If the fsm does not wake, the query reports why.
-            let _awake = timeout_at(deadline, status.wait_for(|status| !sleeps(status))).await;
-        }
     }
 }
 

@@ -24,6 +24,7 @@ use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::features::Features;
+use crate::server::fsms::Fsms;
 use crate::server::membership::zones::check_recovery;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
@@ -37,6 +38,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Recoveries {
     cluster: Arc<ClusterView>,
+    fsms: Arc<Fsms>,
     inbox: Inbox,
     log: Reader,
     peers: Arc<Peers>,
@@ -48,6 +50,7 @@ impl Recoveries {
     pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
+            fsms: Arc::clone(&parts.fsms),
             inbox: parts.inbox.clone(),
             log: parts.artifacts.log.clone(),
             peers: Arc::clone(&parts.peers),
@@ -138,7 +141,15 @@ impl Recoveries {
     }
 
     /// Describes this node's replica of a group.
-    pub(crate) async fn survivor_here(&self, group: GroupId) -> Result<Option<Survivor>, Failure> {
+    pub(crate) async fn survivor_here(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Option<Survivor>, Failure> {
+        // A sleeping replica has its state only on disk, and a recovery cannot change its source if that is corrupt.
+        if !self.fsms.wake(&self.cluster, group, deadline).await {
+            return Err(FailureKind::Busy.into());
+        }
         let status = self.inbox.inspect(move |node| node.status(group)).await;
         let worker = self.cluster.workers.get(group);
         let Some(status) = status.ok_or(FailureKind::Busy)? else {
@@ -231,7 +242,7 @@ impl Recoveries {
         deadline: Instant,
     ) -> Result<Option<Survivor>, Failure> {
         if node == self.cluster.node {
-            return self.survivor_here(group).await;
+            return self.survivor_here(group, deadline).await;
         }
         request_survivor(&self.peers, node, group, deadline).await
     }
