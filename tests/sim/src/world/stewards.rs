@@ -180,7 +180,12 @@ impl World {
 
     fn fulfil(&mut self, node: NodeId, wish: ReconcileAction) -> Check {
         match wish {
-            ReconcileAction::Tell(event) => self.tell(node, event),
+            ReconcileAction::Tell(event) => {
+                if let Event::Remove { group, .. } = event {
+                    self.before_removal(node, group);
+                }
+                self.tell(node, event);
+            }
             ReconcileAction::Retry(group) => {
                 if !self.is_quarantined(node, group) {
                     self.count("workers without room");

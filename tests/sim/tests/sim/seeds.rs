@@ -59,6 +59,8 @@ fn a_leader_that_restarts_during_a_forced_skip_keeps_a_usable_state() {
 #[test]
 fn an_fsm_without_its_last_state_replays_its_log_once_the_plugins_are_supplied() {
     attempt(1_799_196_947_001_042);
+    // The remaining replica has a state here, but has not reached a failed upgrade.
+    attempt(1_799_444_400_010_227);
 }
 
 #[test]
