@@ -210,6 +210,12 @@ fn a_directory_in_this_situation_is_reported() {
     cluster.start_node(2);
 
     has(&remedy(&cluster, PROBLEM), "coracle recover");
+    // The lagging node may not have a copy of the directory at all.
+    eventually("n2 to report the problem", || {
+        let health = cluster.run(cluster.client_of(&[2]).health());
+        let text = format!("{health:?}");
+        text.contains(PROBLEM).then_some(()).ok_or(text)
+    });
 
     cluster.start_node(1);
     ok(&cluster, "health --wait 2m");

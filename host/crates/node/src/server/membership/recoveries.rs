@@ -137,7 +137,9 @@ impl Recoveries {
 
     /// Returns the voters that wait for a snapshot that no voter can send. Returns none if a node does not answer.
     pub(crate) async fn stranded(&self, group: GroupId, deadline: Instant) -> BTreeSet<NodeId> {
-        stranded_voters(&self.survey(group, deadline).await.unwrap_or_default())
+        // If the group is the directory, this node's copy may not list the nodes yet.
+        let survey = self.survey_of(self.cluster.nodes.serving(), group, deadline);
+        stranded_voters(&survey.await.unwrap_or_default())
     }
 
     /// Describes this node's replica of a group.
@@ -199,20 +201,23 @@ impl Recoveries {
         ))
     }
 
-    /// Queries all replicas. Fails if a connected node does not answer, because it may have the best replica.
+    /// Queries the replicas on all members of the cluster.
     async fn survey(&self, group: GroupId, deadline: Instant) -> Result<Survey, Failure> {
+        let members = Vec::from_iter(self.cluster.directory().members.nodes.keys().copied());
+        self.survey_of(members, group, deadline).await
+    }
+
+    /// Queries the replicas on `nodes`. Fails if a connected node does not answer, because it may have the best replica.
+    async fn survey_of(
+        &self,
+        mut nodes: Vec<NodeId>,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Survey, Failure> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let is_connected =
             |node: &NodeId| *node == self.cluster.node || self.peers.introduction(*node).is_some();
-        let nodes = Vec::from_iter(
-            self.cluster
-                .directory()
-                .members
-                .nodes
-                .keys()
-                .copied()
-                .filter(is_connected),
-        );
+        nodes.retain(is_connected);
         let answers = join_all(
             nodes
                 .iter()
