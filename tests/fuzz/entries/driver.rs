@@ -65,6 +65,7 @@ pub fn snapshot_header(is_image: bool) -> Vec<u8> {
     }
     let header = SnapshotHeader {
         rows: None,
+        version: Default::default(),
         group: GroupId(3),
         last: LogId {
             term: 2,

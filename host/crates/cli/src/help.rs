@@ -47,7 +47,15 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "For advanced use and repairs",
-        &["leader", "barrier", "feature", "time", "recover", "bench"],
+        &[
+            "leader",
+            "barrier",
+            "cluster-version",
+            "feature",
+            "time",
+            "recover",
+            "bench",
+        ],
     ),
     ("For your shell", &["completions", "man", "help"]),
 ];

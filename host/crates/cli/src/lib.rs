@@ -11,6 +11,7 @@ mod build;
 mod call;
 mod calls;
 mod client;
+mod cluster_version;
 mod conditional;
 mod config;
 mod console;
@@ -291,6 +292,8 @@ enum Command {
     /// Show or replace the certificate authority, and renew node certificates
     #[command(subcommand)]
     Authority(authority::Authority),
+    /// Show, adopt or delay the cluster version after an upgrade
+    ClusterVersion(cluster_version::ClusterVersion),
     /// Enable a feature in an upgraded cluster
     #[command(subcommand)]
     Feature(feature::Feature),
@@ -517,6 +520,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Tenant(command) => command.run(global).await,
         Command::Audit(command) => command.run(global).await,
         Command::Authority(command) => command.run(global).await,
+        Command::ClusterVersion(command) => command.run(global).await,
         Command::Feature(command) => command.run(global).await,
         Command::Time(command) => command.run(global).await,
         Command::Bench(command) => command.run(global).await,

@@ -144,7 +144,9 @@ pub use placement::{
 };
 pub use problem::{Code, Outcome, Problem};
 pub use recovery::FsmRecovery;
-pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled};
+pub use releases::{
+    ClusterVersionInfo, EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled,
+};
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
     AWAITING_RESTORE, MAX_INDEX_ABOVE, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo,

@@ -37,6 +37,25 @@ pub struct FeatureInfo {
     pub lacking: Vec<u64>,
 }
 
+/// Response to `GET /v1/cluster-version`: the replicated rules that the cluster follows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ClusterVersionInfo {
+    /// The version that the cluster has adopted, such as `0.4`.
+    pub version: String,
+    /// The newest version that the responding node supports.
+    pub newest: String,
+    /// The time until the cluster adopts the newest version by itself. Absent if it has done so, or if one of the
+    /// following lists has a node.
+    pub adoption_in_ms: Option<u64>,
+    /// The nodes that run an earlier release.
+    pub older: Vec<u64>,
+    /// The nodes that did not answer.
+    pub unreachable: Vec<u64>,
+    /// The nodes that have recorded an operator's delay.
+    pub delayed: Vec<u64>,
+}
+
 /// Body of `POST /v1/access/enable`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -92,6 +92,8 @@ features! {
     Safeguards = "safeguards",
     /// The entries that wake commands at a full queue, and that change a backup schedule conditionally.
     Contention = "contention",
+    /// The cluster has adopted [version 0.5](crate::version), which covers all that is new in that release.
+    Version5 = "version-5",
 }
 
 impl Feature {

@@ -33,6 +33,7 @@ pub mod task;
 pub mod timekeeper;
 pub mod tokenless;
 mod trace;
+pub mod version;
 pub mod wakeups;
 
 // Re-exported for compatibility with the first release.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! kind u8 | version u8 | time u64 | seed [32] | body           all little-endian, unpadded
+//!                    in version 2, `monotonic u64` follows the seed: see `stamp`
 //! Commands:          n u32 | n x (flags u8 | key [16] if 1 | caller if 2 | run if 4) | frame
 //!                    the flag 8 marks a tentative command
 //! caller:            len u8 | name
@@ -50,6 +51,7 @@ use crate::operations::{OperationAction, OperationEntry, Preparation};
 use crate::recovery::RecoveryEntry;
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
+use crate::version::ClusterVersion;
 use crate::{Proposal, Run, Sequence};
 
 /// The maximum number of commands in a batch.
@@ -58,8 +60,11 @@ pub const MAX_GROUP_COMMANDS: usize = 256;
 /// The maximum total size of a batch's command bodies. A larger command (up to its fsm's limit) gets its own batch.
 pub const MAX_GROUP_BYTES: usize = 256 << 10;
 
-/// The version of the framing this build writes, and the only one it reads.
+/// The version of the framing without a [stamp].
 pub const PAYLOAD_VERSION: u8 = 1;
+
+/// The version of the framing with a [stamp].
+const STAMPED_VERSION: u8 = 2;
 
 /// The length of the payload header: kind, version, time and seed.
 const HEADER_BYTES: usize = 1 + 1 + 8 + 32;
@@ -121,8 +126,21 @@ pub struct Payload {
     pub time: u64,
     /// The random seed chosen by the leader.
     pub seed: [u8; 32],
+    /// The leader's monotonic clock in nanoseconds, if the entry has a [stamp]. Only the readings of one term can be
+    /// compared.
+    pub monotonic: Option<u64>,
     /// The operation to apply.
     pub body: Body,
+}
+
+impl Payload {
+    /// The cluster version that the leader knew of.
+    pub fn version(&self) -> ClusterVersion {
+        match self.monotonic {
+            Some(_) => ClusterVersion::V0_5,
+            None => ClusterVersion::V0_4,
+        }
+    }
 }
 
 /// The operation in a payload. All variants except `Commands` are *host entries*, which the host itself proposes.
@@ -572,6 +590,16 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
     out.into()
 }
 
+/// Marks a newly encoded payload as one of [cluster version](crate::version) 0.5, and adds the leader's monotonic
+/// clock.
+pub fn stamp(payload: &[u8], monotonic: u64) -> Bytes {
+    let (head, body) = payload.split_at(HEADER_BYTES);
+    let mut out = [head, &monotonic.to_le_bytes(), body].concat();
+    debug_assert_eq!(out[1], PAYLOAD_VERSION, "a payload is stamped only once");
+    out[1] = STAMPED_VERSION;
+    out.into()
+}
+
 fn put_record(out: &mut Vec<u8>, record: &impl serde::Serialize) {
     out.extend(postcard::to_stdvec(record).expect("invariant: serializing to memory cannot fail"));
 }
@@ -700,7 +728,12 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         kind => return Err(PayloadError::Kind { kind }),
     };
     reader.end()?;
-    Ok(Payload { time, seed, body })
+    Ok(Payload {
+        time,
+        seed,
+        monotonic: reader.monotonic(),
+        body,
+    })
 }
 
 fn put_head(out: &mut Vec<u8>, kind: u8, time: u64, seed: [u8; 32]) {

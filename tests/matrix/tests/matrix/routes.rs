@@ -54,6 +54,9 @@ const WITHOUT_A_ROW: &[(&str, &[&str])] = &[
             "POST /v1/time/accept",
             "POST /v1/time/rewind",
             "POST /v1/features/{feature}",
+            "GET /v1/cluster-version",
+            "POST /v1/cluster-version/adopt",
+            "POST /v1/cluster-version/delay",
         ],
     ),
     (

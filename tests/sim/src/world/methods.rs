@@ -14,6 +14,7 @@ use coracle_driver::Event;
 use coracle_driver::events::{FeedError, Page, Start};
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::task::{Task, WaiterId};
+use coracle_driver::version::ClusterVersion;
 use coracle_proto::{GroupId, Index, NodeId};
 
 use super::{Action, World};
@@ -109,6 +110,7 @@ impl World {
             {
                 self.tell(node, Event::OrderTimers);
                 self.tell(node, Event::StoreKnownIn);
+                self.tell(node, Event::Adopted(ClusterVersion::NEWEST));
             }
         }
     }

@@ -416,6 +416,7 @@ impl Applier {
             }
             EntryKind::Normal => {
                 let payload = decode(entry)?;
+                self.replicated.read_stamp(&payload);
                 let mut environment = environment(entry.index, &payload, time);
                 if let Some(staged) = &self.staged
                     && self.replicated.is_committed_by(&payload.body)

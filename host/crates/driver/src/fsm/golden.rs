@@ -46,6 +46,7 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         skipped: 290,
         image: None,
         rows: None,
+        version: Default::default(),
     };
     check(
         "golden/snapshot-header.v1.hex",

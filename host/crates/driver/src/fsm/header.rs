@@ -12,9 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use super::chain::{Chain, ChainHead};
 use crate::SnapshotRef;
+use crate::version::ClusterVersion;
 
-/// The newest format: that of a snapshot with rows.
-pub const SNAPSHOT_FORMAT: u32 = 3;
+/// The newest format: that of an fsm that has switched to cluster version 0.5.
+pub const SNAPSHOT_FORMAT: u32 = 4;
+
+/// The format of a snapshot with rows.
+const ROWS_FORMAT: u32 = 3;
 
 /// The format of a snapshot with an image and no rows.
 const IMAGE_FORMAT: u32 = 2;
@@ -45,9 +49,12 @@ pub struct SnapshotHeader {
     /// The summary of the image, if any. It is encoded after the fields above.
     #[serde(skip)]
     pub image: Option<ImageSummary>,
-    /// The summary of the rows, if there are any. It is encoded last.
+    /// The summary of the rows, if there are any. It is encoded after the image.
     #[serde(skip)]
     pub rows: Option<RowsSummary>,
+    /// The cluster version whose rules the fsm follows. It is encoded after the rows.
+    #[serde(skip)]
+    pub version: ClusterVersion,
 }
 
 /// The metadata of an image.
@@ -96,9 +103,10 @@ impl SnapshotHeader {
     pub fn encode(&self) -> Vec<u8> {
         let begin = |format: u32| format.to_le_bytes().to_vec();
         let encoded = match (&self.image, &self.rows) {
-            (image, Some(rows)) => {
-                postcard::to_extend(&(self, image, rows), begin(SNAPSHOT_FORMAT))
+            (image, rows) if self.version > ClusterVersion::V0_4 => {
+                postcard::to_extend(&(self, image, rows, self.version), begin(SNAPSHOT_FORMAT))
             }
+            (image, Some(rows)) => postcard::to_extend(&(self, image, rows), begin(ROWS_FORMAT)),
             (Some(image), None) => postcard::to_extend(&(self, image), begin(IMAGE_FORMAT)),
             (None, None) => postcard::to_extend(self, begin(LOGICAL_FORMAT)),
         };
@@ -142,18 +150,29 @@ impl SnapshotHeader {
         let taken = match format {
             LOGICAL_FORMAT => postcard::take_from_bytes(rest),
             SNAPSHOT_FORMAT => {
-                postcard::take_from_bytes(rest).map(|((header, image, rows), extra)| {
-                    let rows = Some(rows);
+                postcard::take_from_bytes(rest).map(|((header, image, rows, version), extra)| {
                     (
                         Self {
                             image,
                             rows,
+                            version,
                             ..header
                         },
                         extra,
                     )
                 })
             }
+            ROWS_FORMAT => postcard::take_from_bytes(rest).map(|((header, image, rows), extra)| {
+                let rows = Some(rows);
+                (
+                    Self {
+                        image,
+                        rows,
+                        ..header
+                    },
+                    extra,
+                )
+            }),
             IMAGE_FORMAT => postcard::take_from_bytes(rest).map(|((header, image), extra)| {
                 let image = Some(image);
                 (Self { image, ..header }, extra)

@@ -30,8 +30,9 @@ use super::verdict::{CallRecord, Verdict};
 use crate::events::Events;
 use crate::links::{Admission, DeliveryHeader, Links, Rejection};
 use crate::operations::{Mark, OperationAction, OperationEntry};
-use crate::payload::{Batch, Body};
+use crate::payload::{Batch, Body, Payload};
 use crate::task::Outcome;
+use crate::version::ClusterVersion;
 use crate::{SnapshotRef, SnapshotWriter};
 
 /// The replicated state of one group. A new field must be updated in [`record`](Self::record), saved in
@@ -39,6 +40,7 @@ use crate::{SnapshotRef, SnapshotWriter};
 #[derive(Debug, Clone)]
 pub(super) struct ReplicatedState {
     phase: Phase,
+    version: ClusterVersion,
     applied: Index,
     /// The time of the last entry with a timestamp.
     time: u64,
@@ -88,6 +90,7 @@ impl ReplicatedState {
     pub(super) fn new(base: Index, configuration: Configuration) -> Self {
         Self {
             phase: Phase::Empty,
+            version: ClusterVersion::default(),
             applied: base,
             time: 0,
             configuration,
@@ -116,6 +119,7 @@ impl ReplicatedState {
         }
         let mut replicated = Self {
             phase: Phase::Running(header.spec.clone()),
+            version: header.version,
             applied,
             time: header.environment.time,
             configuration: header.configuration.clone(),
@@ -151,6 +155,7 @@ impl ReplicatedState {
             skipped,
             image: None,
             rows: None,
+            version: self.version,
         }
     }
 
@@ -161,6 +166,17 @@ impl ReplicatedState {
         label: Option<Label>,
     ) -> Result<(), StopReason> {
         write_sessions(writer, (&self.sessions, self.host_state()), label)
+    }
+
+    /// The cluster version whose rules the fsm follows.
+    pub(super) fn version(&self) -> ClusterVersion {
+        self.version
+    }
+
+    /// Switches to the version of the entry that is about to be applied. A leader that has not heard of the adoption
+    /// yet cannot switch the fsm back.
+    pub(super) fn read_stamp(&mut self, payload: &Payload) {
+        self.version = self.version().max(payload.version());
     }
 
     pub(super) fn phase(&self) -> &Phase {

@@ -29,7 +29,7 @@ use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::operations::{OperationAction, OperationEntry, Preparation};
-use crate::payload::{Batch, Body, Payload, encode_host};
+use crate::payload::{Batch, Body, Payload, encode_host, stamp};
 use crate::rollback::StateAfter;
 use crate::task::Outcome;
 use crate::{Section, SnapshotReader, SnapshotRef, SnapshotStore};
@@ -331,7 +331,14 @@ impl ReplayEntry<'_> {
         let (time, seed) = (self.payload.time, self.payload.seed);
         let (kind, payload) = match body {
             Some(Body::Checkpoint | Body::Export) if is_imaged => (EntryKind::Noop, Bytes::new()),
-            Some(body) => (self.entry.kind, encode_host(time, seed, body)),
+            Some(body) => {
+                let payload = encode_host(time, seed, body);
+                let stamped = self
+                    .payload
+                    .monotonic
+                    .map(|monotonic| stamp(&payload, monotonic));
+                (self.entry.kind, stamped.unwrap_or(payload))
+            }
             None => (EntryKind::Noop, Bytes::new()),
         };
         let entry = Entry {

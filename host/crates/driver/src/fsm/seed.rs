@@ -16,6 +16,7 @@ use super::state_file::{SessionSection, copy_sections, read_sessions, write_sess
 use super::stop::StopReason;
 use crate::directory::DirectoryState;
 use crate::links::Links;
+use crate::version::ClusterVersion;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore};
 
 /// The starting point of a group. All replicas get the same file, so these values need not come from a log.
@@ -103,6 +104,7 @@ impl Seed {
             skipped: 0,
             image: None,
             rows: None,
+            version: ClusterVersion::NEWEST,
         }
     }
 }

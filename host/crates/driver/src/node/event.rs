@@ -16,6 +16,7 @@ use coracle_proto::{
 use crate::payload::Body;
 use crate::recovery::ForcedEntries;
 use crate::task::{Progress, WaiterId};
+use crate::version::ClusterVersion;
 use crate::{Proposal, SnapshotRef};
 
 use super::{NodeConfig, Unfit};
@@ -225,6 +226,8 @@ pub enum Event {
     },
     /// The feature [`timer-order`](crate::features::Feature::TimerOrder) is in use.
     OrderTimers,
+    /// The cluster has adopted this [version](crate::version).
+    Adopted(ClusterVersion),
     /// The feature `progress` is in use, so the log may store [`WriteKind::KnownIn`](crate::WriteKind::KnownIn).
     StoreKnownIn,
     /// Send an [inquiry](Envelope::membership_inquiry) to these voters, because this node's replica may be a stray.

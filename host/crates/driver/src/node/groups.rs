@@ -233,6 +233,7 @@ impl Groups<'_> {
                 self.with(turn, group, |hosted, turn| hosted.inquire(turn, voters));
             }
             Event::StoreKnownIn => self.store_known_in(turn),
+            Event::Adopted(version) => turn.shared.version = version,
             Event::OrderTimers => turn.shared.orders_timers = true,
             Event::Comparing(on) => turn.shared.is_comparing = on,
         }

@@ -8,6 +8,7 @@ use coracle_proto::{GroupId, Instant, NodeId, PersistId, Zones};
 
 use crate::LogReader;
 use crate::task::{Answer, NotApplied, Task, WaiterId};
+use crate::version::ClusterVersion;
 
 use super::fitness::Fitness;
 use super::random::Jitter;
@@ -25,6 +26,8 @@ pub(super) struct Shared {
     pub(super) fitness: Fitness,
     /// Whether the node's clock is still unverified.
     pub(super) is_comparing: bool,
+    /// The cluster version, as far as this node knows.
+    pub(super) version: ClusterVersion,
     /// The feature `timer-order` is in use.
     pub(super) orders_timers: bool,
     /// See [`Event::StoreKnownIn`](super::Event::StoreKnownIn).
@@ -42,6 +45,7 @@ impl Shared {
             jitter: Jitter::new(seed),
             fitness: Fitness::new(config.raft.priority),
             is_comparing: false,
+            version: ClusterVersion::default(),
             orders_timers: false,
             stores_known_in: false,
             down: BTreeSet::new(),

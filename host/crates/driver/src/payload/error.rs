@@ -2,7 +2,7 @@
 
 use coracle_contract::FrameError;
 
-use super::PAYLOAD_VERSION;
+use super::STAMPED_VERSION;
 
 /// An error from decoding a payload.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -24,7 +24,7 @@ pub enum PayloadError {
         extra: usize,
     },
     /// The payload's version is unsupported.
-    #[error("unsupported payload: version {version}, but this build reads {PAYLOAD_VERSION}")]
+    #[error("unsupported payload: version {version}, but this build reads up to {STAMPED_VERSION}")]
     Version {
         /// The version found.
         version: u8,

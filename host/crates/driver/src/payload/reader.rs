@@ -5,18 +5,23 @@ use coracle_proto::NodeId;
 
 use super::{
     BEGINS_RUN, Body, CommandHeader, HAS_CALLER, HAS_KEY, IS_TENTATIVE, MIN_COMMAND_BYTES,
-    PAYLOAD_VERSION, PayloadError, RunHeader,
+    PAYLOAD_VERSION, PayloadError, RunHeader, STAMPED_VERSION,
 };
 use crate::Sequence;
 
 pub(super) struct Reader<'a> {
     data: &'a [u8],
     at: usize,
+    monotonic: Option<u64>,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(data: &'a [u8]) -> Self {
-        Self { data, at: 0 }
+        Self {
+            data,
+            at: 0,
+            monotonic: None,
+        }
     }
 
     /// Goes to the end, and returns the offset of what was not read.
@@ -55,10 +60,19 @@ impl<'a> Reader<'a> {
 
     pub(super) fn head(&mut self) -> Result<(u8, u64, [u8; 32]), PayloadError> {
         let [kind, version] = self.array()?;
-        if version != PAYLOAD_VERSION {
+        if ![PAYLOAD_VERSION, STAMPED_VERSION].contains(&version) {
             return Err(PayloadError::Version { version });
         }
-        Ok((kind, self.u64()?, self.array()?))
+        let head = (kind, self.u64()?, self.array()?);
+        if version == STAMPED_VERSION {
+            self.monotonic = Some(self.u64()?);
+        }
+        Ok(head)
+    }
+
+    /// The stamp that [`head`](Self::head) has read, if any.
+    pub(super) fn monotonic(&self) -> Option<u64> {
+        self.monotonic
     }
 
     pub(super) fn headers(

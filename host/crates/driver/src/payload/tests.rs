@@ -48,6 +48,7 @@ fn every_payload_has_its_golden_bytes() {
         fills_indexes: false,
     };
     let payload = |body| Payload {
+        monotonic: None,
         time: 0x0102,
         seed: [9; 32],
         body,
@@ -351,8 +352,8 @@ fn what_does_not_fit_is_named() {
         PayloadError::Kind { kind: 99 }
     ));
     assert!(matches!(
-        with(&|raw| raw[1] = 2),
-        PayloadError::Version { version: 2 }
+        with(&|raw| raw[1] = 3),
+        PayloadError::Version { version: 3 }
     ));
     assert!(matches!(
         with(&|raw| raw[HEADER_BYTES + 4] = 16),
@@ -428,5 +429,28 @@ fn rollbacks_have_their_golden_bytes() {
                 .expect("decodes")
                 .body
         },
+    );
+}
+
+#[test]
+fn a_stamped_payload_has_its_golden_bytes() {
+    let payload = Payload {
+        time: 0x0102,
+        seed: [9; 32],
+        monotonic: Some(0x0304),
+        body: Body::Skip { index: 7 },
+    };
+    assert_eq!(payload.version(), ClusterVersion::V0_5);
+    coracle_golden::check(
+        "golden/payload-stamped.v1.hex",
+        &[("skip", payload)],
+        |payload| {
+            stamp(
+                &encode_host(payload.time, payload.seed, &payload.body),
+                0x0304,
+            )
+            .to_vec()
+        },
+        |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("a payload"),
     );
 }

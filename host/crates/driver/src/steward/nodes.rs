@@ -10,6 +10,7 @@ use coracle_contract::Gate;
 use coracle_proto::{DEFAULT_PRIORITY, GroupId, Index, Instant, NodeId, Role};
 
 use crate::directory::{DirectoryCommand, DirectoryState, Wanted};
+use crate::features::Feature;
 use crate::fsm::WorkerStatus;
 use crate::{Event, GroupStatus};
 
@@ -105,6 +106,11 @@ impl NodeReconciler {
     ) -> Option<ReconcileAction> {
         let directory = &*view.directory.1;
         if directory.members.nodes.is_empty() {
+            // A new cluster has no release to return to. The directory refuses this command once it has members.
+            if !directory.uses(Feature::Version5) {
+                let name = Feature::Version5.name().to_owned();
+                return Some(command(DirectoryCommand::UseFeature { name, members: 0 }));
+            }
             return Some(command(DirectoryCommand::FoundCluster {
                 cluster: config.cluster.clone(),
                 founders: config.founders.clone(),

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
-    Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
-    DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, FsmRecovery, Health, Leaders, Leadership,
-    LimitsSet, PluginInfo, Probation, QueryOptions, Releases, Removed, Rollback, RollbackPlan,
-    RolledBack, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, StatusReport,
-    TakeSnapshot, Trust, Trusted, UpgradePlan, UpgradeStatus, Upgraded, Version, Way,
+    Barrier, Check, Checked, ClusterVersionInfo, Code, ConfigChange, ConfigChanged, ConfigView,
+    Consistency, CreateFsm, DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, FsmRecovery,
+    Health, Leaders, Leadership, LimitsSet, PluginInfo, Probation, QueryOptions, Releases, Removed,
+    Rollback, RollbackPlan, RolledBack, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
+    Staging, StatusReport, TakeSnapshot, Trust, Trusted, UpgradePlan, UpgradeStatus, Upgraded,
+    Version, Way,
 };
 use tokio::time::Instant;
 
@@ -526,6 +527,21 @@ pub trait Service:
 
     /// Enables a feature explicitly, without a request that needs it.
     fn use_feature(self: Arc<Self>, name: String, deadline: Instant) -> Future<Releases> {
+        not_served()
+    }
+
+    /// Returns the cluster version, and what its adoption waits for. Must work without a leader.
+    fn cluster_version(self: Arc<Self>, deadline: Instant) -> Future<ClusterVersionInfo> {
+        not_served()
+    }
+
+    /// Adopts the newest cluster version now.
+    fn adopt_version(self: Arc<Self>, deadline: Instant) -> Future<ClusterVersionInfo> {
+        not_served()
+    }
+
+    /// Keeps the cluster from adopting the newest version by itself.
+    fn delay_version(self: Arc<Self>, deadline: Instant) -> Future<ClusterVersionInfo> {
         not_served()
     }
 

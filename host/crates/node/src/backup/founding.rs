@@ -62,6 +62,7 @@ impl<'a> Founding<'a> {
             Feature::Corrections,
             Feature::Safeguards,
             Feature::Contention,
+            Feature::Version5,
         ];
         new.state.features = inventory.features.clone();
         new.state

@@ -348,6 +348,7 @@ fn tasks(services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&services.monitor).watch_stuck()),
         tokio::spawn(Arc::clone(&services.monitor).watch_progress()),
         tokio::spawn(Arc::clone(&services.features).enable_new_cluster_features()),
+        tokio::spawn(Arc::clone(&services.adoption).run()),
     ]
 }
 

@@ -13,6 +13,7 @@ use coracle_client::{Code, FeatureInfo, NodeRelease, Releases};
 use coracle_driver::Disk;
 use coracle_driver::directory::{DirectoryState, Refusal};
 use coracle_driver::features::{Feature, FeatureSupport};
+use coracle_driver::version::ClusterVersion;
 use coracle_proto::{GroupId, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -87,6 +88,30 @@ impl Features {
     ) -> Result<(), Failure> {
         self.use_feature_without(feature, &BTreeSet::new(), deadline)
             .await
+    }
+
+    /// Refuses `change`, such as "pausing an fsm", until the cluster has adopted the newest version.
+    pub(crate) async fn require_version(
+        &self,
+        change: &str,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let is_adopted = || self.cluster.directory().uses(Feature::Version5);
+        if !is_adopted() {
+            self.router.catch_up(deadline).await?;
+        }
+        if is_adopted() {
+            return Ok(());
+        }
+        if self.cluster.directory().members.nodes.is_empty() {
+            return Err(FailureKind::Directory(Refusal::NotFounded).into());
+        }
+        let message = format!(
+            "{change} needs cluster version {}, which this cluster has not adopted: upgrade all nodes, and then \
+             wait or run `coracle cluster-version adopt`",
+            ClusterVersion::NEWEST
+        );
+        Err(Failure::not_applied(Code::Conflict, message))
     }
 
     /// Like [`use_feature`](Self::use_feature), but ignores permanently lost nodes.
@@ -257,7 +282,11 @@ impl Features {
         releases
     }
 
-    fn census(&self, directory: &DirectoryState, unresponsive: &[NodeId]) -> FeatureSupport {
+    pub(crate) fn census(
+        &self,
+        directory: &DirectoryState,
+        unresponsive: &[NodeId],
+    ) -> FeatureSupport {
         let system = self.cluster.workers.get(GroupId::SYSTEM);
         let system = system
             .iter()

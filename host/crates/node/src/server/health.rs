@@ -628,7 +628,14 @@ impl Monitor {
             );
             Finding::new(Condition::Healthy, problem, remedy)
         });
-        findings.collect()
+        let adoption = (!directory.uses(Feature::Version5) && !nodes.is_empty()).then(|| {
+            Finding::new(
+                Condition::Healthy,
+                "the cluster has not adopted version 0.5, so it follows the rules of 0.4 and refuses what is new",
+                "run `coracle cluster-version` to see what the adoption waits for",
+            )
+        });
+        findings.chain(adoption).collect()
     }
 }
 

@@ -15,7 +15,7 @@
 //! | `deploy`, `membership` | plugins, fsms and snapshots; cluster membership |
 //! | `clocks`, `links`, `placement`, `security` | clock checks; links; replica placement; tokens, tenants, certificates and auditing |
 //! | `relays`, `operations` | message delivery; restores and removals in progress |
-//! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
+//! | `adoption`, `data`, `features`, `hooks`, `repair`, `configurator` | the cluster version; commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
 //! | `components` | all of the components below, in one value |
 //! | `router`, `dispatch` | forwarding to leaders; dispatch of consensus output |
 //! | `replicas`, `fsms` | proposals to local replicas; state machines and their threads |
@@ -26,6 +26,7 @@
 //! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; effective settings; the time source |
 //! | `alarm`, `clock`, `epochs`, `first_start`, `state_file`, `queue`, `reserve`, `row_store`, `system_limits` | modules without dependencies |
 
+mod adoption;
 mod alarm;
 mod artifacts;
 mod assemble;

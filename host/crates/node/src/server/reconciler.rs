@@ -22,6 +22,7 @@ use coracle_driver::features::Feature;
 use coracle_driver::steward::{
     Address, Peer, ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, TaskOutcome, View,
 };
+use coracle_driver::version::ClusterVersion;
 use coracle_driver::{Event, Node, Stranger};
 use coracle_proto::{Index, NodeId};
 use coracle_runtime::CONTRACTS;
@@ -108,7 +109,7 @@ impl Poller {
         let mut running_tasks = RunningTasks::default();
         let mut view = View::default();
         let (mut last_save_failed, mut sent_order_timers) = (false, false);
-        let mut sent_store_known_in = false;
+        let (mut sent_store_known_in, mut sent_version) = (false, false);
         while !self.alarm.is_stopping() {
             let (directory, changed) =
                 (self.cluster.directory(), self.cluster.changes.take_marked());
@@ -122,7 +123,7 @@ impl Poller {
                 );
             }
             last_save_failed = saved.is_err();
-            // Tell consensus, once each, when the next two features come into use. Check `required`, the list on disk,
+            // Tell consensus, once each, when the next three features come into use. Check `required`, the list on disk,
             // because after a restart it is available before the cluster directory is loaded.
             let is_in_use =
                 required.has(Feature::TimerOrder) || directory.uses(Feature::TimerOrder);
@@ -132,6 +133,10 @@ impl Poller {
             if required.has(Feature::Progress) && !std::mem::replace(&mut sent_store_known_in, true)
             {
                 self.inbox.push(Event::StoreKnownIn);
+            }
+            let is_adopted = required.has(Feature::Version5) || directory.uses(Feature::Version5);
+            if is_adopted && !std::mem::replace(&mut sent_version, true) {
+                self.inbox.push(Event::Adopted(ClusterVersion::V0_5));
             }
             self.cluster.usage.forget_removed();
             view.only = reconciler.focus(clock.now(), directory, changed, &view.ended);

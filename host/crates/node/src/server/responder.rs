@@ -296,6 +296,7 @@ async fn execute(services: &Services, from: NodeId, call: Call) -> Result<CallRe
         Rewind(request) => services.rewinds.rewind_here(request, deadline).await?,
 
         Transfer(request) => services.leaderships.transfer_here(request.group, request.to, deadline).await?,
+        AskReadiness(asked) => json_reply(&services.adoption.answer(asked.delays).await?),
         Draining(_) => Unwilling(parts.eligibility.is_unwilling()),
         Leading(_) => json_reply(&services.leaderships.leading_here()),
         Load(_) => json_reply(&services.load.report()),

@@ -11,12 +11,12 @@ use coracle_backup::Inventory;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     AccessCreated, AccessRevoked, AuditTrail, AuthorityInfo, Barrier, ChangeMember, Check, Checked,
-    ClocksAccepted, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, CreateTicket,
-    DigestHex, Drained, EnableTokens, EventFilter, FinishAuthority, FsmInfo, Grant, Health,
-    Leaders, Leadership, LimitsSet, MemberChanged, MemberList, PlaceFsm, Placed, PluginInfo,
-    QueryOptions, Releases, Removed, Restore, RestoreTenant, Restored, Rewound, SessionId,
-    SetSigners, SetTenant, SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread, Staging,
-    StatusReport, TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated,
+    ClocksAccepted, ClusterVersionInfo, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm,
+    CreateTicket, DigestHex, Drained, EnableTokens, EventFilter, FinishAuthority, FsmInfo, Grant,
+    Health, Leaders, Leadership, LimitsSet, MemberChanged, MemberList, PlaceFsm, Placed,
+    PluginInfo, QueryOptions, Releases, Removed, Restore, RestoreTenant, Restored, Rewound,
+    SessionId, SetSigners, SetTenant, SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread,
+    Staging, StatusReport, TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated,
     TicketRevoked, TokenList, TokensEnabled, Trust, Trusted, Upgraded, UploadReceived,
     Verification, Version,
 };
@@ -237,6 +237,18 @@ impl Service for Services {
             self.features.use_on_demand(&name, deadline).await?;
             self.releases().await
         })
+    }
+
+    fn cluster_version(self: Arc<Self>, deadline: Instant) -> Future<ClusterVersionInfo> {
+        Box::pin(async move { Ok(self.adoption.report(deadline).await) })
+    }
+
+    fn adopt_version(self: Arc<Self>, deadline: Instant) -> Future<ClusterVersionInfo> {
+        Box::pin(async move { Ok(self.adoption.adopt(deadline).await?) })
+    }
+
+    fn delay_version(self: Arc<Self>, deadline: Instant) -> Future<ClusterVersionInfo> {
+        Box::pin(async move { Ok(self.adoption.delay(deadline).await?) })
     }
 
     fn health(self: Arc<Self>, deadline: Instant) -> Future<Health> {

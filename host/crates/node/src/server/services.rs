@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::server::adoption::Adoption;
 use crate::server::backups::inventory::InventoryBuilder;
 use crate::server::backups::schedule::Schedules;
 use crate::server::backups::states::States;
@@ -74,6 +75,7 @@ use crate::server::security::tokens::Tokens;
 pub(crate) struct Services {
     pub(crate) parts: Components,
     pub(crate) features: Arc<Features>,
+    pub(crate) adoption: Arc<Adoption>,
     pub(crate) clocks: Arc<Clocks>,
     pub(crate) rewinds: Arc<TimeCorrector>,
     pub(crate) commands: Arc<Commands>,
@@ -252,6 +254,7 @@ impl Services {
                 &divergence,
             ),
             schedules: Schedules::new(&parts, &features),
+            adoption: Adoption::new(&parts, &features),
             configurator: Configurator::new(&parts),
             reporter: Reporter::new(&parts, &clocks, &relays),
             scraper: Scraper::new(&parts, &relays, &monitor),

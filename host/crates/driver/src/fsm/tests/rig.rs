@@ -34,6 +34,8 @@ pub(super) struct Rig {
     pub(super) wall: u64,
     /// Whether the saver runs only when the test runs it.
     pub(super) saver_is_slow: bool,
+    /// The leader's monotonic clock. If it is set, entries have the stamp of cluster version 0.5.
+    pub(super) monotonic: Option<u64>,
     next_waiter: u64,
 }
 
@@ -89,6 +91,7 @@ impl Rig {
             wall: 0,
             term: 1,
             saver_is_slow: false,
+            monotonic: None,
             next_waiter: 0,
         }
     }
@@ -132,6 +135,12 @@ impl Rig {
 
     /// Appends an entry without applying it.
     pub(super) fn append(&mut self, kind: EntryKind, payload: Bytes) -> LogId {
+        let payload = match self.monotonic {
+            Some(monotonic) if kind == EntryKind::Normal => {
+                crate::payload::stamp(&payload, monotonic)
+            }
+            _ => payload,
+        };
         let entry = Entry {
             term: self.term,
             index: self.next_index(),

@@ -12,8 +12,9 @@ use super::replica::Replica;
 use super::{Group, Turn, not_applied};
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
-use crate::payload::{Body, encode_batch};
+use crate::payload::{Body, encode_batch, stamp};
 use crate::task::{Answer, Task, UnknownReason, WaiterId};
+use crate::version::ClusterVersion;
 
 /// The core's response to a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,6 +210,10 @@ impl Group {
     }
 
     fn propose(&mut self, turn: &mut Turn<'_>, payload: Bytes) -> Option<ProposalResult> {
+        let payload = match turn.shared.version {
+            ClusterVersion::V0_4 => payload,
+            ClusterVersion::V0_5 => stamp(&payload, turn.now.0),
+        };
         let id = ProposalId(turn.shared.next_id());
         self.proposal_result = None;
         self.step(turn, Input::Propose { id, payload });

@@ -40,6 +40,16 @@ fn a_cluster_is_founded_by_the_first_leader_of_group_0() {
     rig.view.directory = Default::default();
     assert_eq!(rig.turn(), []);
     rig.lead(0);
+    let adopt = DirectoryCommand::UseFeature {
+        name: "version-5".into(),
+        members: 0,
+    };
+    assert_eq!(rig.turn(), [command(adopt.clone())]);
+
+    let mut rig = Rig::new(1);
+    rig.view.directory = Default::default();
+    rig.apply(2, adopt);
+    rig.lead(0);
     let found = command(DirectoryCommand::FoundCluster {
         cluster: "c".into(),
         founders: [1, 2, 3].map(founder).into(),

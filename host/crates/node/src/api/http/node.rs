@@ -7,8 +7,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Check, ConfigChange, ConfigChanged, ConfigView, Health, Probe, Releases, StatusReport, Version,
-    header,
+    Check, ClusterVersionInfo, ConfigChange, ConfigChanged, ConfigView, Health, Probe, Releases,
+    StatusReport, Version, header,
 };
 use coracle_driver::directory::Role;
 
@@ -114,7 +114,65 @@ pub(super) fn operations() -> Vec<Operation> {
     );
     let all = all.map(Operation::open).into_iter();
     all.chain([use_feature.json_response::<Releases>()])
+        .chain(cluster_version_operations())
         .collect()
+}
+
+fn cluster_version_operations() -> [Operation; 3] {
+    let all = [
+        get(
+            MONITOR,
+            "/v1/cluster-version",
+            cluster_version,
+            "getClusterVersion",
+            "Returns the cluster version, and what the adoption of the newest one waits for.",
+        ),
+        post(
+            CLUSTER_ADMIN,
+            "/v1/cluster-version/adopt",
+            adopt_version,
+            "adoptClusterVersion",
+            "Adopts the newest cluster version permanently.",
+        ),
+        post(
+            CLUSTER_ADMIN,
+            "/v1/cluster-version/delay",
+            delay_version,
+            "delayClusterVersion",
+            "Keeps the cluster from adopting the newest version by itself.",
+        ),
+    ];
+    all.map(Operation::json_response::<ClusterVersionInfo>)
+}
+
+async fn cluster_version(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Json<ClusterVersionInfo>, ApiError> {
+    let time = api.time(&headers)?;
+    time.read(api.service().cluster_version(time.deadline()))
+        .await
+        .map(Json)
+}
+
+async fn adopt_version(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Json<ClusterVersionInfo>, ApiError> {
+    let time = api.time(&headers)?;
+    time.act(api.service().adopt_version(time.deadline()))
+        .await
+        .map(Json)
+}
+
+async fn delay_version(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Json<ClusterVersionInfo>, ApiError> {
+    let time = api.time(&headers)?;
+    time.act(api.service().delay_version(time.deadline()))
+        .await
+        .map(Json)
 }
 
 async fn status(

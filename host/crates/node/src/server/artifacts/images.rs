@@ -234,17 +234,19 @@ impl ArtifactStore {
         self.image_here(image, sources).await
     }
 
-    /// Returns true if reading a local image requires the feature `store`. An incremental snapshot has several layers.
-    /// All are checked, because an older layer may contain rows that were deleted later.
-    pub(crate) async fn needs_store(&self, image: Digest) -> Result<bool, Failure> {
+    /// Returns the readable headers of a local image. An incremental snapshot has one for each layer.
+    pub(crate) async fn image_headers(
+        &self,
+        image: Digest,
+    ) -> Result<Vec<SnapshotHeader>, Failure> {
         let files = self.files.clone();
         let headers = blocking(move || files.image_layer_headers(&image))
             .await
             .map_err(internal)?;
-        let mut headers = headers
+        let headers = headers
             .iter()
             .flat_map(|bytes| SnapshotHeader::decode(bytes));
-        Ok(headers.any(|header| header.rows.is_some() || header.spec.limits.need_store()))
+        Ok(headers.collect())
     }
 
     /// Returns the links in a local image. Malformed links give `None`, because every worker refuses such a file.

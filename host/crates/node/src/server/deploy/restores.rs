@@ -18,6 +18,7 @@ use coracle_driver::fsm::{Mode, SnapshotHeader};
 use coracle_driver::links::{LinkView, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, Route};
 use coracle_driver::operations::{OperationAction, OperationEntry, OperationId, Preparation};
 use coracle_driver::payload::{Attachment, Body};
+use coracle_driver::version::ClusterVersion;
 use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -275,7 +276,20 @@ impl Restores {
         // A forwarded request does not carry its client's timeout, so extend the deadline according to the file's size.
         let deadline = deadline + time_for_bytes(file.bytes);
         // A replica of an earlier release would refuse the file, while the others take it.
-        if artifacts.needs_store(uploaded).await? {
+        // All layers count, because an older one may contain rows that were deleted later.
+        let layers = artifacts.image_headers(uploaded).await?;
+        if layers
+            .iter()
+            .any(|header| header.version > ClusterVersion::V0_4)
+        {
+            self.features
+                .require_version("restoring a state that 0.5 saved", deadline)
+                .await?;
+        }
+        if layers
+            .iter()
+            .any(|header| header.rows.is_some() || header.spec.limits.need_store())
+        {
             self.features
                 .use_feature_soon(Feature::Store, deadline)
                 .await?;

@@ -143,6 +143,14 @@ calls! {
     PauseWrites -> Index,
     PlanCreation -> reply::JsonReply,
     Survivor -> reply::JsonReply,
+    AskReadiness -> reply::JsonReply,
+}
+
+/// Whether the node is ready for the newest cluster version. Only for nodes that support that version.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AskReadiness {
+    /// Whether the node first records that the adoption is delayed.
+    pub(crate) delays: bool,
 }
 
 /// Describe the replica of a group on this node, for a recovery. Only for nodes that know the feature `operations`.

@@ -65,6 +65,7 @@ impl Call {
             | Self::Export(Export { group })
             | Self::Checkpoint(Checkpoint { group }) => Some(*group),
             Self::Directory(_)
+            | Self::AskReadiness(_)
             | Self::CreateFsm(_)
             | Self::CreateFsmAbove(_)
             | Self::CreateFsmForRestore(_)

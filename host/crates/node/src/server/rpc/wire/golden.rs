@@ -326,6 +326,7 @@ fn calls() -> Vec<Call> {
             for_restore: true,
         })),
         C::Survivor(request::Survivor { group: GroupId(9) }),
+        C::AskReadiness(request::AskReadiness { delays: true }),
     ]
 }
 
@@ -640,7 +641,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "../../golden/calls.v12.hex",
+        "../../golden/calls.v13.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -667,6 +668,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("failure-reasons.v4.hex").starts_with(&kept("failure-reasons.v3.hex")));
     assert!(kept("calls.v11.hex").starts_with(&kept("calls.v10.hex")));
     assert!(kept("calls.v12.hex").starts_with(&kept("calls.v11.hex")));
+    assert!(kept("calls.v13.hex").starts_with(&kept("calls.v12.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));
     assert!(kept("replies.v2.hex").starts_with(&kept("replies.v1.hex")));
