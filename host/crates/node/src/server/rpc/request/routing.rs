@@ -145,6 +145,7 @@ impl Call {
             | Self::Staging(_)
             | Self::IsStuck(_)
             | Self::Survivor(_)
+            | Self::AskReadiness(_)
             | Self::Keeps(_)
             | Self::TryWay(_)
             | Self::Recall(_)
