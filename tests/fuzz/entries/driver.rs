@@ -66,6 +66,7 @@ pub fn snapshot_header(is_image: bool) -> Vec<u8> {
     let header = SnapshotHeader {
         rows: None,
         version: Default::default(),
+        keys: Default::default(),
         group: GroupId(3),
         last: LogId {
             term: 2,
@@ -113,12 +114,15 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
         };
         let verdict = Verdict::Applied(Outcome::Ok(reply.clone()));
         table.advance(sequence, LogId { term: 2, index }, &[verdict]);
-        table.keys.insert(KeyedOutcome {
-            key,
-            body: body_digest(reply),
-            position: LogId { term: 2, index },
-            outcome: Outcome::Ok(reply.clone()),
-        });
+        table.keys.insert(
+            KeyedOutcome {
+                key,
+                body: body_digest(reply),
+                position: LogId { term: 2, index },
+                outcome: Outcome::Ok(reply.clone()),
+            },
+            Default::default(),
+        );
     }
     let label = Label {
         fsm: "shop/stock".into(),

@@ -430,6 +430,8 @@ impl Running {
                 // No two replicas freeze at the same entries.
                 freeze_entries: [0, 3, 10, 1000][(self.id.0 + group.0) as usize % 4],
                 layered_pages: 0,
+                // Most retries then find their keys in the archive.
+                resident_keys: 1 + plan.seed as usize % 5,
                 ..WorkerOptions::default()
             },
         };

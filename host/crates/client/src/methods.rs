@@ -21,6 +21,8 @@ pub mod exact_code {
     pub const COMPACTED: &str = "compacted";
     /// The request timed out, but its upgrade or rollback continues. The problem's `index` is the operation's id.
     pub const UPGRADE_PENDING: &str = "upgrade-pending";
+    /// The command with this idempotency key has already run, but its large answer is no longer stored.
+    pub const FORGOTTEN: &str = "forgotten";
     /// The cluster cannot enable the feature `operations`, because a node is down or runs an earlier release.
     pub const NO_OPERATIONS: &str = "no-operations";
     /// A setting does not have the [`Expected`](crate::Expected) value.

@@ -64,6 +64,10 @@ limits! {
     event_bytes = 4 << 20,
     /// The maximum total size of all tables and indexes, including 32 bytes per row.
     store_bytes = 1 << 30,
+    /// The least time for which an idempotency key is remembered, in milliseconds. With 0, only the newest keys are.
+    key_ms = 60 * 60 * 1000,
+    /// The total size of the idempotency keys on disk, beyond which commands with new keys are refused.
+    key_bytes = 64 << 30,
 }
 
 /// How many limits every release knows. The others are stored only if one of them is not at its default.
@@ -71,6 +75,9 @@ const FIRST_LIMITS: usize = 11;
 
 /// The number of limits in releases that have the feature `methods` but not `store`.
 const LIMITS_BEFORE_STORE: usize = 13;
+
+/// The number of limits before cluster version 0.5.
+const LIMITS_BEFORE_KEYS: usize = 14;
 
 /// The stored name and the public name of each renamed limit.
 const RENAMED: [(&str, &str); 1] = [("group_reply_bytes", "batch_reply_bytes")];
@@ -146,6 +153,12 @@ impl Limits {
         self.store_bytes != Self::default().store_bytes
     }
 
+    /// Returns true if reading these limits needs cluster version 0.5.
+    pub fn need_version(self) -> bool {
+        let later = |limits: Self| limits.by_name().skip(LIMITS_BEFORE_KEYS);
+        later(self).ne(later(Self::default()))
+    }
+
     fn names(self) -> String {
         let names = self.by_name().map(|(name, _)| Self::public_name(name));
         names.collect::<Vec<_>>().join(", ")
@@ -157,8 +170,11 @@ impl From<Limits> for Vec<u64> {
         let mut numbers: Self = limits.by_name().map(|(_, value)| value).collect();
         if limits.suit_older_nodes() {
             numbers.truncate(FIRST_LIMITS);
-        } else if !limits.need_store() {
-            numbers.truncate(LIMITS_BEFORE_STORE);
+        } else if !limits.need_version() {
+            numbers.truncate(match limits.need_store() {
+                true => LIMITS_BEFORE_KEYS,
+                false => LIMITS_BEFORE_STORE,
+            });
         }
         numbers
     }
@@ -170,7 +186,14 @@ impl TryFrom<Vec<u64>> for Limits {
     fn try_from(numbers: Vec<u64>) -> Result<Self, String> {
         let mut limits = Self::default();
         let fields = limits.fields();
-        if ![FIRST_LIMITS, LIMITS_BEFORE_STORE, fields.len()].contains(&numbers.len()) {
+        if ![
+            FIRST_LIMITS,
+            LIMITS_BEFORE_STORE,
+            LIMITS_BEFORE_KEYS,
+            fields.len(),
+        ]
+        .contains(&numbers.len())
+        {
             return Err(format!(
                 "{} limits, this build knows {}",
                 numbers.len(),
@@ -227,6 +250,20 @@ mod tests {
         coracle_golden::check(
             "golden/limits.v3.hex",
             &[("more_rows", limits)],
+            |limits| postcard::to_stdvec(limits).expect("numbers encode"),
+            |bytes| postcard::from_bytes(bytes).expect("limits"),
+        );
+    }
+
+    #[test]
+    fn the_limits_of_keys_are_stored_only_if_one_is_set() {
+        let limits = Limits {
+            key_ms: 5000,
+            ..Limits::default()
+        };
+        coracle_golden::check(
+            "golden/limits.v4.hex",
+            &[("shorter_keys", limits)],
             |limits| postcard::to_stdvec(limits).expect("numbers encode"),
             |bytes| postcard::from_bytes(bytes).expect("limits"),
         );

@@ -129,6 +129,39 @@ impl Rows {
         }
     }
 
+    /// Returns the row with this key in the last table, by name, that has one.
+    pub fn search(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
+        for table in self.tables.values().rev() {
+            let storage_key = table.storage_key(key).into();
+            let row = match (self.recent.get(&storage_key), &self.tree) {
+                (Some(change), _) => change.row.clone(),
+                (None, Some(tree)) => tree.get(&storage_key)?.map(Row::stored).transpose()?,
+                (None, None) => None,
+            };
+            if row.is_some() {
+                return Ok(row);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds a row whose key the table does not have. This never accesses the disk, so the caller must flush.
+    pub fn insert_new(&mut self, name: &str, key: &[u8], row: Row) -> Result<(), RowsError> {
+        let mut table = self.table_for(name)?;
+        table.add(name, key, &row)?;
+        let storage_key = TableKey::from(table.storage_key(key));
+        self.gaps.fill(&storage_key);
+        let (row, is_new) = (Some(row), true);
+        self.recent.set(storage_key, Change { row, is_new });
+        self.set_table(name, Some(table));
+        Ok(())
+    }
+
+    /// Sets the store to which later flushes write.
+    pub fn set_store(&mut self, store: Option<Arc<dyn Store>>) {
+        self.store = store;
+    }
+
     /// Adds or replaces a row. All rows together may grow to `limit` bytes. After an error the rows are as before.
     pub fn put(&mut self, name: &str, key: &[u8], row: Row, limit: u64) -> Result<(), RowsError> {
         self.write((name, self.table_for(name)?), key, row, limit)?;

@@ -48,8 +48,8 @@ pub use log::{
     Floor, Log, LogError, LogReader, Recovered, RecoveredGroup, SnapshotRef, Write, WriteKind,
 };
 pub use node::{
-    Entropy, Event, GroupStatus, LeaderChange, Node, NodeConfig, Outbox, ReplicaKind, SendSnapshot,
-    SnapshotCondition, Stranger, Unfit,
+    Entropy, Event, GroupStatus, LeaderChange, MAX_KEYED_QUEUE_TIME, Node, NodeConfig, Outbox,
+    ReplicaKind, SendSnapshot, SnapshotCondition, Stranger, Unfit,
 };
 pub use run::{Proposal, Run, Sequence};
 pub use snapshot::{

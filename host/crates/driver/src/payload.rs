@@ -126,8 +126,8 @@ pub struct Payload {
     pub time: u64,
     /// The random seed chosen by the leader.
     pub seed: [u8; 32],
-    /// The leader's monotonic clock in nanoseconds, if the entry has a [stamp]. Only the readings of one term can be
-    /// compared.
+    /// The time for which the leader has been running, in nanoseconds, if the entry has a [stamp]. Only the readings of
+    /// one term can be compared.
     pub monotonic: Option<u64>,
     /// The operation to apply.
     pub body: Body,

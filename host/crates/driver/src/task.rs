@@ -171,6 +171,11 @@ pub enum NotApplied {
         /// The limit.
         limit: u64,
     },
+    /// The command has a new idempotency key, and the fsm's keys exceed its limit `key_bytes`.
+    KeysFull {
+        /// The value of the limit.
+        limit: u64,
+    },
 }
 
 /// A replicated outcome: the same on every replica, and hashed into the outcome chain.

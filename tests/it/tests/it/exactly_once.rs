@@ -1,6 +1,14 @@
 //! A command with an idempotency key is applied once, whatever happens in between.
 
+use coracle_client::Code;
 use coracle_it::{Cluster, eventually};
+use tokio::task::JoinSet;
+
+use crate::backups::ok;
+
+/// More keys than an fsm holds in memory.
+const FLOOD: usize = 16_384 + 1024;
+const CLIENTS: usize = 128;
 
 fn count(cluster: &Cluster) -> String {
     cluster
@@ -88,4 +96,72 @@ fn a_failed_command_is_remembered_with_its_failure() {
         assert_eq!(output.status.code(), Some(9));
     }
     cluster.converged_chain("h");
+}
+
+/// Sends so many keyed commands that all earlier keys leave the memory, and some reach files.
+fn flood(cluster: &Cluster, fsm: &'static str) {
+    let client = cluster.client();
+    cluster.run(async {
+        let mut clients = JoinSet::new();
+        for number in 0..CLIENTS {
+            let client = client.clone();
+            clients.spawn(async move {
+                for command in 0..FLOOD / CLIENTS {
+                    let key = format!("{number}-{command}");
+                    let sent = client.apply_with_key(fsm, "put other 1".into(), &key);
+                    sent.await.unwrap();
+                }
+            });
+        }
+        clients.join_all().await;
+    });
+}
+
+#[test]
+fn a_key_outlives_any_load_and_travels_with_snapshots_and_backups() {
+    let mut cluster = Cluster::start_with(1, "\n[store]\nflush_bytes = 16384\n");
+    cluster.create_fsm("kv", "kv", &[]);
+    let send = |cluster: &Cluster, fsm: &str, command: &str, key: &str| {
+        cluster.run(
+            cluster
+                .client()
+                .apply_with_key(fsm, command.to_owned().into(), key),
+        )
+    };
+    let first = send(&cluster, "kv", "append a 1", "small").unwrap();
+    cluster.coracle_ok(&["apply", "kv", &format!("put large {}", "x".repeat(2000))]);
+    send(&cluster, "kv", "get large", "large").unwrap();
+    flood(&cluster, "kv");
+    let assert_remembered = |cluster: &Cluster, fsm: &str| {
+        let again = send(cluster, fsm, "append a 1", "small").unwrap();
+        assert_eq!((again.replayed, again.index), (true, first.index), "{fsm}");
+        let large = send(cluster, fsm, "get large", "large").unwrap_err();
+        assert_eq!(large.exact_code(), Some("forgotten"), "{fsm}: {large}");
+        assert_eq!(cluster.coracle_ok(&["query", fsm, "get a"]).trim_end(), "1");
+    };
+    assert_remembered(&cluster, "kv");
+
+    cluster.coracle_ok(&["snapshot", "kv"]);
+    cluster.kill(1);
+    cluster.start_node(1);
+    cluster.wait_for_fsm_leader("kv");
+    assert_remembered(&cluster, "kv");
+
+    ok(&cluster, "snapshot save kv kv.snapshot");
+    ok(&cluster, "snapshot restore kv kv.snapshot");
+    assert_remembered(&cluster, "kv");
+    ok(&cluster, "backup backups");
+    ok(&cluster, "backup verify backups");
+    ok(&cluster, "restore backups --fsm kv --as copy");
+    assert_remembered(&cluster, "copy");
+
+    ok(&cluster, "fsm limits kv key_bytes=1000");
+    let refused = send(&cluster, "kv", "append a 2", "new").unwrap_err();
+    assert_eq!(refused.code(), Some(Code::Quota), "{refused}");
+    assert_remembered(&cluster, "kv");
+    let health = cluster.coracle(&["health"]);
+    let health = String::from_utf8_lossy(&health.stdout);
+    assert!(health.contains("kv: its idempotency keys take"), "{health}");
+    ok(&cluster, "fsm limits kv key_ms=0");
+    send(&cluster, "kv", "append a 2", "new").unwrap();
 }

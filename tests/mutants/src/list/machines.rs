@@ -16,7 +16,7 @@ macro_rules! mutants_with_machines {
         DedupTooEarly "dedup-too-early"
             "Keys are forgotten after two commands."
             "host/crates/driver/src/fsm/keys.rs":
-                "self.order.len() > SESSION_COMMANDS" => "self.order.len() > 2"
+                "Overflow::Forget => SESSION_COMMANDS," => "Overflow::Forget => 2,"
         SessionsExpireLocally "sessions-expire-locally"
             "Keys are forgotten when this node happens to be idle."
             "host/crates/driver/src/fsm/applier.rs":

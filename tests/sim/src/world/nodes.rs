@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use coracle_driver::fsm::WorkerState;
 use coracle_driver::task::{Answer, Progress, Report, Task, WaiterId};
+use coracle_driver::version::ClusterVersion;
 use coracle_driver::{Event, Outbox, SnapshotRef, SnapshotStore, Write, WriteKind};
 use coracle_proto::{Configuration, Envelope, GroupId, Instant, NodeId};
 
@@ -621,6 +622,10 @@ impl World {
         let damaged = process.is_damaged();
         self.trace
             .note(now, (10, node), || format!("{node} starts"));
+        // Runs with methods adopt the version later, and a few runs never do.
+        if !self.plan.settings.methods && self.plan.seed % 9 != 4 {
+            self.tell(node, Event::Adopted(ClusterVersion::NEWEST));
+        }
         for group in self.invariants.groups() {
             self.work_soon(node, group);
             let found = recovered.groups.get(&group);

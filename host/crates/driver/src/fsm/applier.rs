@@ -60,6 +60,8 @@ pub(super) struct Applier {
     /// The state that a prepared restore has loaded. The guest has no live instance meanwhile.
     staged: Option<Box<Staged>>,
     row_monitor: RowMonitor,
+    /// Watches the files of the archived idempotency keys.
+    key_monitor: RowMonitor,
     snapshots: Snapshots,
     lookahead: Lookahead,
     /// The entry that could not be applied, if it is one that can be skipped.
@@ -86,10 +88,15 @@ impl Applier {
         Self {
             group,
             first: Floor::first(base, floor.configuration.clone()),
-            replicated: ReplicatedState::new(base, floor.configuration.clone()),
+            replicated: ReplicatedState::new(
+                base,
+                floor.configuration.clone(),
+                context.options.resident_keys,
+            ),
             guest: Guest::new(group, context.clone()),
             staged: None,
             row_monitor: RowMonitor::default(),
+            key_monitor: RowMonitor::default(),
             snapshots: Snapshots::new(group, context.clone(), saver),
             lookahead: Lookahead::after(base, 0),
             stuck: None,
@@ -234,6 +241,7 @@ impl Applier {
             totals: Totals {
                 beginnings: guest.histories_begun(),
                 last_drop: replicated.last_drop(),
+                key_bytes: replicated.archive().rows().bytes(),
                 ..replicated.stats().report(self.totals)
             },
             memory_bytes: guest.live().map_or(0, Instance::memory_bytes),
@@ -329,6 +337,7 @@ impl Applier {
     pub(super) fn distrust_files(&mut self) {
         self.guest.reset_baseline();
         self.row_monitor.distrust_files();
+        self.key_monitor.distrust_files();
     }
 
     /// Adapts the host state after the guest has restored another plugin's snapshot. If only one of the plugins has
@@ -363,7 +372,7 @@ impl Applier {
         if let Some(rows) = self.guest.rows() {
             self.row_monitor.check(rows)?;
         }
-        Ok(())
+        Ok(self.key_monitor.check(self.replicated.archive().rows())?)
     }
 
     /// Applies entries up to `through`, limited to one read of the log.
@@ -416,7 +425,13 @@ impl Applier {
             }
             EntryKind::Normal => {
                 let payload = decode(entry)?;
-                self.replicated.read_stamp(&payload);
+                self.totals.forgotten += self.replicated.read_stamp(entry.term, &payload);
+                // Only commands add keys. Other entries must not need disk space, because some of them free it.
+                if matches!(payload.body, Body::Commands(_)) {
+                    self.replicated
+                        .archive_mut()
+                        .flush_if_due(&*self.context.machines)?;
+                }
                 let mut environment = environment(entry.index, &payload, time);
                 if let Some(staged) = &self.staged
                     && self.replicated.is_committed_by(&payload.body)

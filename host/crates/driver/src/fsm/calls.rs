@@ -62,7 +62,7 @@ impl CallApplier<'_> {
         environment: &Environment,
         batch: &Batch,
     ) -> Result<AppliedEntry, StopReason> {
-        let (mut plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
+        let (mut plan, failures) = (self.replicated.plan(batch)?, self.replicated.failures());
         let guide = self
             .lockstep
             .as_mut()

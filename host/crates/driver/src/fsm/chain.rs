@@ -193,6 +193,7 @@ fn hash_verdict(hasher: &mut Hasher, verdict: &Verdict) {
         Verdict::SessionEnded => hasher.update([8]),
         Verdict::Forgotten { .. } => hasher.update([9]),
         Verdict::Frozen => hasher.update([10]),
+        Verdict::KeysFull { .. } => hasher.update([20]),
     }
 }
 

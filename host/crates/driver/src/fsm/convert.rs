@@ -10,8 +10,8 @@ use coracle_contract::{Digest, Explanation, Machines};
 use super::header::SnapshotHeader;
 use super::image_file::load;
 use super::instance::FrozenImage;
+use super::key_file::plain_sessions;
 use super::rows_file::read_rows;
-use super::state_file::copy_sections;
 use super::stop::{StepError, StopReason};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
@@ -52,8 +52,11 @@ pub fn convert(
     let Some(summary) = header.image.take() else {
         return Err(ConvertError::Load("the file has no image".into()));
     };
+    header.keys.files = 0;
     let mut writer = create(&header.encode())?;
-    copy_sections(reader, writer.as_mut(), &[Section::Sessions])?;
+    plain_sessions(machines.store(), reader, &mut |bytes| {
+        writer.write(Section::Sessions, bytes)
+    })?;
     let rows = read_rows(machines.store(), reader)?;
     for chunk in rows.iter().flat_map(|rows| rows.plain()) {
         writer.write(Section::Rows, &chunk.map_err(SnapshotError::from)?)?;

@@ -9,10 +9,12 @@ use super::chain::Chain;
 use super::effects::Change;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::{HostRecord, HostState};
+use super::key_archive::{ArchivedKey, KeyArchive};
 use super::keys::KeyedOutcome;
 use super::sessions::Record;
 use super::verdict::Verdict;
 use crate::task::{Outcome, Step};
+use crate::version::ClusterVersion;
 
 #[test]
 fn the_header_of_a_snapshot_has_its_golden_bytes() {
@@ -47,6 +49,7 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         image: None,
         rows: None,
         version: Default::default(),
+        keys: Default::default(),
     };
     check(
         "golden/snapshot-header.v1.hex",
@@ -83,11 +86,51 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         SnapshotHeader::encode,
         |bytes| SnapshotHeader::decode(bytes).expect("a header"),
     );
+    let mut archive = KeyArchive::default();
+    archive.advance((2, 5), &Limits::default(), 9);
+    archive.advance((2, 3_000_000_000_000), &Limits::default(), 9);
+    archive.take(keyed(Outcome::Done));
+    let mut keys = archive.summary();
+    keys.files = 3;
+    let switched = SnapshotHeader {
+        version: ClusterVersion::V0_5,
+        keys,
+        ..with_rows(image.clone())
+    };
+    check(
+        "golden/snapshot-header.v4.hex",
+        &[("archived-keys", switched)],
+        SnapshotHeader::encode,
+        |bytes| SnapshotHeader::decode(bytes).expect("a header"),
+    );
     check(
         "golden/snapshot-header.v2.hex",
         &[("group-9", SnapshotHeader { image, ..header })],
         SnapshotHeader::encode,
         |bytes| SnapshotHeader::decode(bytes).expect("a header"),
+    );
+}
+
+fn keyed(outcome: Outcome) -> KeyedOutcome {
+    KeyedOutcome {
+        key: [1; 16],
+        body: Digest([2; 32]),
+        position: LogId {
+            term: 3,
+            index: 400,
+        },
+        outcome,
+    }
+}
+
+#[test]
+fn archived_keys_have_their_golden_bytes() {
+    let archived = |bytes| ArchivedKey::from(keyed(Outcome::Ok(vec![7; bytes])));
+    check(
+        "golden/archived-keys.v1.hex",
+        &[("small", archived(2)), ("large", archived(2000))],
+        ArchivedKey::encode,
+        |bytes| postcard::from_bytes(bytes).expect("a key"),
     );
 }
 

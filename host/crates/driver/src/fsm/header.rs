@@ -11,6 +11,7 @@ use coracle_proto::{Configuration, GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
 
 use super::chain::{Chain, ChainHead};
+use super::key_archive::ArchiveSummary;
 use crate::SnapshotRef;
 use crate::version::ClusterVersion;
 
@@ -55,6 +56,9 @@ pub struct SnapshotHeader {
     /// The cluster version whose rules the fsm follows. It is encoded after the rows.
     #[serde(skip)]
     pub version: ClusterVersion,
+    /// The ages of the idempotency keys, and the totals of those on disk. It is encoded after the version.
+    #[serde(skip)]
+    pub keys: ArchiveSummary,
 }
 
 /// The metadata of an image.
@@ -103,9 +107,10 @@ impl SnapshotHeader {
     pub fn encode(&self) -> Vec<u8> {
         let begin = |format: u32| format.to_le_bytes().to_vec();
         let encoded = match (&self.image, &self.rows) {
-            (image, rows) if self.version > ClusterVersion::V0_4 => {
-                postcard::to_extend(&(self, image, rows, self.version), begin(SNAPSHOT_FORMAT))
-            }
+            (image, rows) if self.version > ClusterVersion::V0_4 => postcard::to_extend(
+                &(self, image, rows, self.version, &self.keys),
+                begin(SNAPSHOT_FORMAT),
+            ),
             (image, Some(rows)) => postcard::to_extend(&(self, image, rows), begin(ROWS_FORMAT)),
             (Some(image), None) => postcard::to_extend(&(self, image), begin(IMAGE_FORMAT)),
             (None, None) => postcard::to_extend(self, begin(LOGICAL_FORMAT)),
@@ -149,19 +154,20 @@ impl SnapshotHeader {
         let format = u32::from_le_bytes(*format);
         let taken = match format {
             LOGICAL_FORMAT => postcard::take_from_bytes(rest),
-            SNAPSHOT_FORMAT => {
-                postcard::take_from_bytes(rest).map(|((header, image, rows, version), extra)| {
+            SNAPSHOT_FORMAT => postcard::take_from_bytes(rest).map(
+                |((header, image, rows, version, keys), extra)| {
                     (
                         Self {
                             image,
                             rows,
                             version,
+                            keys,
                             ..header
                         },
                         extra,
                     )
-                })
-            }
+                },
+            ),
             ROWS_FORMAT => postcard::take_from_bytes(rest).map(|((header, image, rows), extra)| {
                 let rows = Some(rows);
                 (

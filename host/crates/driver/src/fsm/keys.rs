@@ -1,13 +1,19 @@
 //! Stores the outcomes of recent commands by idempotency key, so that a retry gets the same answer without running.
+//!
+//! The newest keys are in a table in memory. From cluster version 0.5, a key that leaves the table moves to the
+//! [archive](KeyArchive) on disk until its period has passed.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
 
-use coracle_contract::Digest;
-use coracle_proto::LogId;
+use coracle_contract::rows::StoreError;
+use coracle_contract::{Digest, Limits};
+use coracle_proto::{Index, LogId, Term};
 use serde::{Deserialize, Serialize};
 
+use super::key_archive::KeyArchive;
 use super::options::{SESSION_BYTES, SESSION_COMMANDS, SESSION_OVERHEAD};
+use super::verdict::Verdict;
 use crate::Hasher;
 use crate::task::Outcome;
 
@@ -28,7 +34,17 @@ pub(super) struct KeyedOutcome {
     pub(super) outcome: Outcome,
 }
 
-/// A FIFO table of idempotency keys, limited in count and bytes.
+/// What happens to the oldest key when the table in memory is full.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Overflow {
+    /// The rule before cluster version 0.5.
+    #[default]
+    Forget,
+    /// Move it to the archive. The table holds at most `beyond` keys.
+    Archive { beyond: usize },
+}
+
+/// A FIFO table of the newest idempotency keys, limited in count and bytes, and the archive of older ones.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct IdempotencyKeys {
     /// Each key's sequence number. Lookups are random accesses, so the map is kept small.
@@ -37,25 +53,58 @@ pub(super) struct IdempotencyKeys {
     /// The sequence number of the oldest key.
     first: usize,
     bytes: usize,
+    pub(super) archive: KeyArchive,
 }
 
 impl IdempotencyKeys {
-    pub(super) fn get(&self, key: &Key) -> Option<&KeyedOutcome> {
+    fn get(&self, key: &Key) -> Option<&KeyedOutcome> {
         let number = self.by_key.get(&u128::from_le_bytes(*key))?;
         self.order.get(number.wrapping_sub(self.first))
     }
 
+    /// Returns the verdict of a command whose key is remembered. `body` is the digest of the command.
+    pub(super) fn verdict(&self, key: &Key, body: &Digest) -> Result<Option<Verdict>, StoreError> {
+        Ok(match self.get(key) {
+            Some(keyed) if keyed.body != *body => Some(Verdict::KeyReused),
+            Some(keyed) => Some(Verdict::Replayed {
+                position: keyed.position,
+                outcome: keyed.outcome.clone(),
+            }),
+            None => self
+                .archive
+                .get(key)?
+                .map(|archived| archived.verdict(body)),
+        })
+    }
+
+    /// Returns the index of the entry that consumed a key, if the key is remembered.
+    pub(super) fn entry_of(&self, key: &Key) -> Result<Option<Index>, StoreError> {
+        Ok(match self.get(key) {
+            Some(keyed) => Some(keyed.position.index),
+            None => self
+                .archive
+                .get(key)?
+                .map(|archived| archived.position.index),
+        })
+    }
+
+    /// See [`KeyArchive::advance`].
+    pub(super) fn advance(&mut self, stamp: (Term, u64), limits: &Limits) -> u64 {
+        self.archive.advance(stamp, limits, self.order.len() as u64)
+    }
+
+    /// Returns the number of keys in memory.
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }
 
     /// Returns the memory used, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.archive.rows().memory_bytes() as usize
     }
 
-    /// Stores a command unless its key is already present. Returns the number of evicted commands.
-    pub(super) fn insert(&mut self, keyed: KeyedOutcome) -> usize {
+    /// Stores a command unless its key is already in memory. Returns the number of keys that were forgotten for it.
+    pub(super) fn insert(&mut self, keyed: KeyedOutcome, overflow: Overflow) -> usize {
         let Entry::Vacant(place) = self.by_key.entry(u128::from_le_bytes(keyed.key)) else {
             return 0;
         };
@@ -63,15 +112,20 @@ impl IdempotencyKeys {
         self.bytes += size(&keyed);
         self.order.push_back(keyed);
         place.insert(self.first.wrapping_add(before));
-        while self.order.len() > 1 && self.is_full() {
-            self.evict();
+        let mut forgotten = 0;
+        while self.order.len() > 1
+            && self.is_full(overflow)
+            && let Some(oldest) = self.evict()
+        {
+            let is_archived = overflow != Overflow::Forget && self.archive.take(oldest);
+            forgotten += usize::from(!is_archived);
         }
         debug_assert_eq!(
             self.by_key.len(),
             self.order.len(),
             "every stored key must be indexed exactly once"
         );
-        before + 1 - self.order.len()
+        forgotten
     }
 
     /// Iterates over the stored commands, oldest first.
@@ -79,21 +133,25 @@ impl IdempotencyKeys {
         self.order.iter()
     }
 
-    fn is_full(&self) -> bool {
-        self.order.len() > SESSION_COMMANDS || self.bytes > SESSION_BYTES
+    fn is_full(&self, overflow: Overflow) -> bool {
+        let capacity = match overflow {
+            Overflow::Forget => SESSION_COMMANDS,
+            Overflow::Archive { beyond } => beyond,
+        };
+        self.order.len() > capacity || self.bytes > SESSION_BYTES
     }
 
-    fn evict(&mut self) {
-        if let Some(keyed) = self.order.pop_front() {
-            self.by_key.remove(&u128::from_le_bytes(keyed.key));
-            self.first = self.first.wrapping_add(1);
-            self.bytes -= size(&keyed);
-            debug_assert_eq!(
-                self.order.is_empty(),
-                self.bytes == 0,
-                "the byte count must match the stored outcomes"
-            );
-        }
+    fn evict(&mut self) -> Option<KeyedOutcome> {
+        let keyed = self.order.pop_front()?;
+        self.by_key.remove(&u128::from_le_bytes(keyed.key));
+        self.first = self.first.wrapping_add(1);
+        self.bytes -= size(&keyed);
+        debug_assert_eq!(
+            self.order.is_empty(),
+            self.bytes == 0,
+            "the byte count must match the stored outcomes"
+        );
+        Some(keyed)
     }
 }
 
@@ -129,7 +187,7 @@ mod tests {
     fn the_oldest_is_forgotten_first_when_there_are_too_many() {
         let mut keys = IdempotencyKeys::default();
         for number in 0..=SESSION_COMMANDS as u64 {
-            keys.insert(keyed(number, 0));
+            keys.insert(keyed(number, 0), Overflow::Forget);
         }
         assert_eq!(keys.len(), SESSION_COMMANDS);
         assert!(keys.get(&keyed(0, 0).key).is_none());
@@ -139,15 +197,18 @@ mod tests {
     #[test]
     fn the_oldest_are_forgotten_when_there_are_too_many_bytes_but_never_the_newest() {
         let mut keys = IdempotencyKeys::default();
-        keys.insert(keyed(1, 10));
-        keys.insert(keyed(2, SESSION_BYTES / 2));
-        assert_eq!(keys.insert(keyed(4, 2 * SESSION_BYTES)), 2);
-        assert_eq!(keys.insert(keyed(2, SESSION_BYTES)), 1);
+        keys.insert(keyed(1, 10), Overflow::Forget);
+        keys.insert(keyed(2, SESSION_BYTES / 2), Overflow::Forget);
+        assert_eq!(
+            keys.insert(keyed(4, 2 * SESSION_BYTES), Overflow::Forget),
+            2
+        );
+        assert_eq!(keys.insert(keyed(2, SESSION_BYTES), Overflow::Forget), 1);
         assert_eq!(
             keys.iter().map(|s| s.position.index).collect::<Vec<_>>(),
             [2]
         );
-        keys.insert(keyed(3, 10));
+        keys.insert(keyed(3, 10), Overflow::Forget);
         assert_eq!(
             keys.iter().map(|s| s.position.index).collect::<Vec<_>>(),
             [3]
@@ -158,11 +219,14 @@ mod tests {
     #[test]
     fn the_first_outcome_of_a_key_stays() {
         let mut keys = IdempotencyKeys::default();
-        keys.insert(keyed(1, 1));
-        keys.insert(KeyedOutcome {
-            position: position(9),
-            ..keyed(1, 2)
-        });
+        keys.insert(keyed(1, 1), Overflow::Forget);
+        keys.insert(
+            KeyedOutcome {
+                position: position(9),
+                ..keyed(1, 2)
+            },
+            Overflow::Forget,
+        );
         let kept = keys.get(&keyed(1, 0).key);
         assert_eq!(kept.map(|s| s.position), Some(position(1)));
         assert_eq!(keys.len(), 1);

@@ -49,6 +49,8 @@ mod header;
 mod host_state;
 mod image_file;
 mod instance;
+mod key_archive;
+mod key_file;
 mod keys;
 mod label;
 mod lock;
@@ -104,7 +106,10 @@ pub use flatten::Extents;
 pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use host_state::TableStatus;
+pub use key_archive::ArchiveSummary;
+pub use key_file::plain_sessions;
 pub use label::Label;
+pub use options::{KEY_GRACE, MAX_ARCHIVED_OUTCOME_BYTES};
 pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,

@@ -13,9 +13,16 @@ use coracle_contract::Machines;
 use crate::directory::DirectoryHandle;
 use crate::{LogReader, SnapshotStore};
 
-/// The maximum number of idempotency keys per fsm. With [`SESSION_BYTES`], this sets the deduplication window: a retry
-/// is recognised until this many keyed commands have followed, regardless of time. Part of the semantics.
+/// The maximum number of idempotency keys per fsm in memory. A retry is recognised until this many keyed commands have
+/// followed, even if its period has passed. Part of the semantics.
 pub const SESSION_COMMANDS: usize = 16_384;
+
+/// How long a key is remembered beyond `key_ms`. Nodes give up a keyed command before they have held it for so long, so
+/// a retry that arrives within the period is always recognised. Part of the semantics.
+pub const KEY_GRACE: Duration = Duration::from_secs(15 * 60);
+
+/// The size of the largest outcome that is kept when its key leaves the memory. Part of the semantics.
+pub const MAX_ARCHIVED_OUTCOME_BYTES: usize = 1 << 10;
 
 /// The maximum size of the stored outcomes per fsm, including 128 bytes per command. The oldest outcomes are evicted
 /// first, and the newest is always kept.
@@ -117,6 +124,9 @@ pub struct WorkerContext {
 pub struct WorkerOptions {
     /// The number of entries between checkpoints.
     pub checkpoint_entries: u64,
+    /// The number of idempotency keys in memory from cluster version 0.5. It must be the same on all nodes, and only
+    /// simulations lower it.
+    pub resident_keys: usize,
     /// The payload bytes between checkpoints.
     pub checkpoint_bytes: u64,
     /// The fuel between checkpoints.
@@ -137,6 +147,7 @@ impl Default for WorkerOptions {
     fn default() -> Self {
         Self {
             checkpoint_entries: 10_000,
+            resident_keys: SESSION_COMMANDS,
             checkpoint_bytes: 64 << 20,
             checkpoint_fuel: 100_000_000_000,
             freeze_entries: 1024,

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::Digest;
+use coracle_contract::rows::StoreError;
 use coracle_proto::LogId;
 
-use super::keys::{Key, body_digest};
+use super::keys::{IdempotencyKeys, Key, body_digest};
 use super::runs::{Cutoff, reject_after_cutoff};
 use super::sessions::Sessions;
 use super::verdict::Verdict;
@@ -75,7 +76,13 @@ impl AdmissionPolicy {
 }
 
 impl Plan {
-    pub(super) fn new(batch: &Batch, sessions: &Sessions, policy: &AdmissionPolicy) -> Self {
+    /// The plan for the commands of clients. `key_bytes` is the fsm's limit of that name.
+    pub(super) fn new(
+        batch: &Batch,
+        sessions: &Sessions,
+        policy: &AdmissionPolicy,
+        key_bytes: u64,
+    ) -> Result<Self, StoreError> {
         let mut plan = Self {
             actions: Vec::with_capacity(batch.len()),
             keys: NewKeys::new(),
@@ -92,14 +99,15 @@ impl Plan {
                 Some(run) => plan.reject_rest_of_run(run),
                 None => {
                     let body = batch.body(ordinal);
-                    let known = header
-                        .key
-                        .and_then(|key| plan.deduplicate(key, body, sessions));
+                    let known = match header.key {
+                        Some(key) => plan.deduplicate(key, body, &sessions.keys, key_bytes)?,
+                        None => None,
+                    };
                     plan.actions.push(policy.action(known, body));
                 }
             }
         }
-        plan
+        Ok(plan)
     }
 
     /// The plan for the messages of a link.
@@ -165,27 +173,30 @@ impl Plan {
         self.actions.resize(run.ordinals.end, rejection);
     }
 
-    /// Returns the action for a key that is in the table or earlier in this batch. Records the key if it is new.
-    fn deduplicate(&mut self, key: Key, body: &[u8], sessions: &Sessions) -> Option<Action> {
+    /// Returns the action for a key that is remembered, is earlier in this batch, or does not fit. Otherwise records the
+    /// key as new.
+    fn deduplicate(
+        &mut self,
+        key: Key,
+        body: &[u8],
+        keys: &IdempotencyKeys,
+        limit: u64,
+    ) -> Result<Option<Action>, StoreError> {
         let digest = body_digest(body);
-        if let Some(keyed) = sessions.keys.get(&key) {
-            return Some(Action::Respond(if keyed.body == digest {
-                Verdict::Replayed {
-                    position: keyed.position,
-                    outcome: keyed.outcome.clone(),
-                }
-            } else {
-                Verdict::KeyReused
-            }));
+        if let Some(verdict) = keys.verdict(&key, &digest)? {
+            return Ok(Some(Action::Respond(verdict)));
         }
-        match self.keys.get(&key) {
+        Ok(match self.keys.get(&key) {
             Some((first, earlier)) if *first == digest => Some(Action::Duplicate(*earlier)),
             Some(_) => Some(Action::Respond(Verdict::KeyReused)),
+            None if keys.archive.rows().bytes() > limit => {
+                Some(Action::Respond(Verdict::KeysFull { limit }))
+            }
             None => {
                 self.keys.insert(key, (digest, self.actions.len()));
                 None
             }
-        }
+        })
     }
 
     /// Excludes the commands with these ordinals from the guest's calls.

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use coracle_contract::rows::StoreError;
 use coracle_contract::{Digest, Draws, Environment, Limits, MachineSpec, Schema, is_first_epoch};
 use coracle_proto::{Configuration, GroupId, Index, LogId, Term};
 
@@ -17,14 +18,15 @@ use super::dropped::LastDrop;
 use super::effects::{Change, Effects};
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::HostState;
-use super::keys::{IdempotencyKeys, KeyedOutcome};
+use super::key_archive::KeyArchive;
+use super::keys::{IdempotencyKeys, KeyedOutcome, Overflow};
 use super::label::Label;
 use super::options::{MAX_FAILURES, WorkerContext};
 use super::plan::{AdmissionPolicy, Plan, Verdicts};
 use super::plugin_stats::PluginStats;
 use super::runs::EntryResult;
 use super::sessions::Sessions;
-use super::state_file::{read_header, write_sessions};
+use super::state_file::{read_header_and_keys, write_sessions};
 use super::stop::{GuestFailure, StopReason};
 use super::verdict::{CallRecord, Verdict};
 use crate::events::Events;
@@ -46,6 +48,8 @@ pub(super) struct ReplicatedState {
     time: u64,
     configuration: Configuration,
     sessions: Sessions,
+    /// See [`WorkerOptions::resident_keys`](super::WorkerOptions::resident_keys).
+    resident_keys: usize,
     /// The timers, events and links, if the machine has methods.
     host_state: Option<HostState>,
     chain: Chain,
@@ -87,7 +91,7 @@ pub(super) struct BatchRecord {
 
 impl ReplicatedState {
     /// The state before the first entry of a log that begins above `base`.
-    pub(super) fn new(base: Index, configuration: Configuration) -> Self {
+    pub(super) fn new(base: Index, configuration: Configuration, resident_keys: usize) -> Self {
         Self {
             phase: Phase::Empty,
             version: ClusterVersion::default(),
@@ -95,6 +99,7 @@ impl ReplicatedState {
             time: 0,
             configuration,
             sessions: Sessions::default(),
+            resident_keys,
             host_state: None,
             chain: Chain::new(),
             unlinked: None,
@@ -109,7 +114,7 @@ impl ReplicatedState {
         group: GroupId,
         snapshot: &SnapshotRef,
     ) -> Result<(Self, SnapshotHeader), StopReason> {
-        let (header, (mut sessions, host_state)) = read_header(context, group, snapshot)?;
+        let (header, (mut sessions, host_state)) = read_header_and_keys(context, group, snapshot)?;
         sessions
             .stats
             .resume(header.last.index, host_state.as_ref());
@@ -124,6 +129,7 @@ impl ReplicatedState {
             time: header.environment.time,
             configuration: header.configuration.clone(),
             sessions,
+            resident_keys: context.options.resident_keys,
             host_state,
             chain,
             unlinked: header.image.is_none().then_some(applied),
@@ -156,6 +162,7 @@ impl ReplicatedState {
             image: None,
             rows: None,
             version: self.version,
+            keys: self.archive().summary(),
         }
     }
 
@@ -173,10 +180,30 @@ impl ReplicatedState {
         self.version
     }
 
-    /// Switches to the version of the entry that is about to be applied. A leader that has not heard of the adoption
-    /// yet cannot switch the fsm back.
-    pub(super) fn read_stamp(&mut self, payload: &Payload) {
-        self.version = self.version().max(payload.version());
+    /// Switches to the version of the entry that is about to be applied, and ages the idempotency keys. Returns the
+    /// number of keys that expired.
+    pub(super) fn read_stamp(&mut self, term: Term, payload: &Payload) -> u64 {
+        self.switch_to(payload.version());
+        match (payload.monotonic, &self.phase) {
+            (Some(stamp), Phase::Running(spec)) => {
+                self.sessions.keys.advance((term, stamp), &spec.limits)
+            }
+            _ => 0,
+        }
+    }
+
+    /// Raises the version. A leader that has not heard of the adoption yet must not switch the fsm back.
+    pub(super) fn switch_to(&mut self, version: ClusterVersion) {
+        self.version = self.version().max(version);
+    }
+
+    /// The idempotency keys on disk.
+    pub(super) fn archive(&self) -> &KeyArchive {
+        &self.sessions.keys.archive
+    }
+
+    pub(super) fn archive_mut(&mut self) -> &mut KeyArchive {
+        &mut self.sessions.keys.archive
     }
 
     pub(super) fn phase(&self) -> &Phase {
@@ -215,14 +242,14 @@ impl ReplicatedState {
         self.is_fresh
     }
 
-    /// How many idempotency keys are remembered.
+    /// How many idempotency keys are in memory.
     pub(super) fn keys(&self) -> usize {
         self.sessions.keys.len()
     }
 
     /// Returns the index of the entry that consumed an idempotency key, if the key is still stored.
-    pub(super) fn entry_of(&self, key: &[u8; 16]) -> Option<Index> {
-        Some(self.sessions.keys.get(key)?.position.index)
+    pub(super) fn entry_of(&self, key: &[u8; 16]) -> Result<Option<Index>, StoreError> {
+        self.sessions.keys.entry_of(key)
     }
 
     /// Returns the memory used by the sessions and the host state.
@@ -384,6 +411,7 @@ impl ReplicatedState {
     /// Retires the fsm. Resetting the state makes all replicas equal again, including any that skipped entries.
     pub(super) fn retire(&mut self) {
         (self.phase, self.chain, self.host_state) = (Phase::Retired, Chain::new(), None);
+        *self.archive_mut() = KeyArchive::default();
         self.sessions.mark = None;
     }
 
@@ -403,6 +431,7 @@ impl ReplicatedState {
     /// continue.
     pub(super) fn replace_keys(&mut self, keys: IdempotencyKeys) {
         self.sessions.keys = keys;
+        self.archive_mut().leave_log();
     }
 
     /// Records that the fsm has had a command, upgrade or snapshot. Restores that require an unused fsm are then
@@ -412,15 +441,16 @@ impl ReplicatedState {
     }
 
     /// Decides which commands of a batch to run.
-    pub(super) fn plan(&self, batch: &Batch) -> Plan {
+    pub(super) fn plan(&self, batch: &Batch) -> Result<Plan, StoreError> {
         let policy = match self.spec() {
             None => AdmissionPolicy::Closed(self.refusal()),
             Some(_) if self.failures >= MAX_FAILURES => AdmissionPolicy::Suspended,
             Some(spec) => AdmissionPolicy::Open(spec.limits.command_bytes),
         };
+        let key_bytes = self.spec().map_or(u64::MAX, |spec| spec.limits.key_bytes);
         match batch.delivery() {
-            Some(header) => Plan::of_delivery(batch, self.admit(header), &policy),
-            None => Plan::new(batch, &self.sessions, &policy),
+            Some(header) => Ok(Plan::of_delivery(batch, self.admit(header), &policy)),
+            None => Plan::new(batch, &self.sessions, &policy, key_bytes),
         }
     }
 
@@ -491,7 +521,7 @@ impl ReplicatedState {
         }
     }
 
-    /// Stores the outcomes for retries, and returns the number of evicted keys.
+    /// Stores the outcomes for retries, and returns the number of keys that were forgotten for them.
     fn store_outcomes(&mut self, position: LogId, batch: &Batch, verdicts: &Verdicts) -> usize {
         if let Some(header) = batch.delivery() {
             if self.admit(header).is_ok()
@@ -510,6 +540,12 @@ impl ReplicatedState {
         }
         self.sessions.evict_over_limit();
         let mut forgotten = 0;
+        let overflow = match self.version() {
+            ClusterVersion::V0_4 => Overflow::Forget,
+            ClusterVersion::V0_5 => Overflow::Archive {
+                beyond: self.resident_keys,
+            },
+        };
         for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
             // Also store a replayed `NotYet`: it is a command's final attempt, which duplicates a tentative attempt in
             // this batch. The tentative attempt did not store the key.
@@ -525,12 +561,13 @@ impl ReplicatedState {
                 && let Some(&(body, _)) = verdicts.keys.get(&key)
                 && !(batch.is_tentative(ordinal) && matches!(outcome, Outcome::NotYet(_)))
             {
-                forgotten += self.sessions.keys.insert(KeyedOutcome {
+                let keyed = KeyedOutcome {
                     key,
                     body,
                     position,
                     outcome: outcome.clone(),
-                });
+                };
+                forgotten += self.sessions.keys.insert(keyed, overflow);
             }
         }
         forgotten

@@ -3,34 +3,65 @@
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
 
-use coracle_contract::rows::{Rows, RowsError, Store, StoreError};
+use coracle_contract::rows::{Rows, RowsError, RowsSummary, Store, StoreError, TreeFile};
 
 use super::header::SnapshotHeader;
+use super::key_archive::ArchiveSummary;
+use super::label::Label;
 use super::options::CHUNK_BYTES;
+use super::replicated::ReplicatedState;
+use super::state_file::END_OF_RECORDS;
 use super::stop::StopReason;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore, SnapshotWriter};
 
-/// Creates a snapshot file and writes it up to the end of the rows. `sessions` writes the preceding section.
+/// Where a snapshot has a set of rows.
+#[derive(Debug)]
+pub(super) struct RowsPlace<'a> {
+    /// The section, whose remainder they take.
+    pub(super) section: Section,
+    /// Their first bytes, which were already read from the section.
+    pub(super) start: &'a [u8],
+    /// Their linked files. Without any, the rows are plain.
+    pub(super) files: Vec<TreeFile>,
+}
+
+/// Creates a snapshot file and writes it up to the end of the rows.
 pub(super) fn create(
     store: &dyn SnapshotStore,
     (header, below): (&SnapshotHeader, Option<&SnapshotRef>),
-    sessions: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), StopReason>,
+    (replicated, label): (&ReplicatedState, Option<Label>),
     rows: Option<&Rows>,
 ) -> Result<Box<dyn SnapshotWriter>, StopReason> {
     debug_assert_eq!(header.rows, rows.and_then(Rows::summary));
-    let (chunks, linked) = rows.map(Rows::linked).transpose()?.unzip();
-    let files = linked
-        .iter()
-        .flatten()
-        .next()
-        .map_or(&[][..], |tree| &tree.files);
+    let (chunks, row_tree) = rows.map(Rows::linked).transpose()?.unzip();
+    let (key_chunks, key_tree) = replicated.archive().rows().linked()?;
+    let mut header = header.clone();
+    header.keys = replicated.archive().summary();
+    header.keys.files = key_tree.as_ref().map_or(0, |tree| tree.files.len() as u32);
+    let trees = row_tree.iter().flatten().chain(&key_tree);
+    let files = Vec::from_iter(trees.flat_map(|tree| &tree.files).cloned());
     let mut writer =
-        store.create_linked((header.group, header.last), &header.encode(), below, files)?;
-    sessions(writer.as_mut())?;
+        store.create_linked((header.group, header.last), &header.encode(), below, &files)?;
+    replicated.write_sessions(writer.as_mut(), label)?;
+    if header.keys.rows.is_some() {
+        writer.write(Section::Sessions, &END_OF_RECORDS)?;
+    }
+    for chunk in key_chunks {
+        writer.write(Section::Sessions, &chunk?)?;
+    }
     for chunk in chunks.into_iter().flatten() {
         writer.write(Section::Rows, &chunk?)?;
     }
     Ok(writer)
+}
+
+/// Splits a snapshot's linked files into those of the fsm's tables and those of its idempotency keys.
+pub(super) fn split_files<'a>(
+    reader: &'a dyn SnapshotReader,
+    keys: &ArchiveSummary,
+) -> (&'a [TreeFile], &'a [TreeFile]) {
+    let files = reader.files();
+    files.split_at(files.len().saturating_sub(keys.files as usize))
 }
 
 /// Reads a snapshot's rows, if any. The reader must not be past the session section. Linked table files are only
@@ -56,46 +87,65 @@ pub(super) fn read_within(
     limit: u64,
 ) -> Result<Result<Option<Rows>, RowsError>, SnapshotError> {
     // Callers that need the rest of the header report its decoding errors.
-    let Some(summary) = SnapshotHeader::decode(reader.header())
-        .ok()
-        .and_then(|header| header.rows)
+    let Ok(SnapshotHeader {
+        rows: Some(summary),
+        keys,
+        ..
+    }) = SnapshotHeader::decode(reader.header())
     else {
         return Ok(Ok(None));
     };
-    let (needed, files) = (summary.bytes(), reader.files().to_vec());
+    let needed = summary.bytes();
     if needed > limit {
         return Ok(Err(RowsError::Full { needed, limit }));
     }
-    let mut input = BufReader::with_capacity(
-        CHUNK_BYTES,
-        Input {
-            reader,
-            failed: None,
-        },
-    );
+    let place = RowsPlace {
+        section: Section::Rows,
+        start: &[],
+        files: split_files(reader, &keys).0.to_vec(),
+    };
+    Ok(read_section(store, reader, &place, &summary)?.map(Some))
+}
+
+/// Reads the rows at `place`, which must have the totals `summary`. The errors are those of [`read_within`].
+pub(super) fn read_section(
+    store: Option<Arc<dyn Store>>,
+    reader: &mut dyn SnapshotReader,
+    place: &RowsPlace<'_>,
+    summary: &RowsSummary,
+) -> Result<Result<Rows, RowsError>, SnapshotError> {
+    let mut section = Input {
+        reader,
+        section: place.section,
+        failed: None,
+    };
+    let mut input = BufReader::with_capacity(CHUNK_BYTES, place.start.chain(&mut section));
     let read = match store {
-        Some(store) if !files.is_empty() => Rows::read_linked(store, &mut input, &files),
-        store => Rows::read_plain(store, &mut input, needed),
+        Some(store) if !place.files.is_empty() => {
+            Rows::read_linked(store, &mut input, &place.files)
+        }
+        store => Rows::read_plain(store, &mut input, summary.bytes()),
     };
     let read = match read {
-        Ok(rows) if rows.summary() == Some(summary) => Ok(Some(rows)),
+        Ok(rows) if rows.summary().as_ref() == Some(summary) => Ok(rows),
         Ok(_) | Err(RowsError::Full { .. }) => Err(RowsError::Malformed(
             "the rows do not match the totals in the snapshot header",
         )),
         Err(error) => Err(error),
     };
-    input.into_inner().failed.map_or(Ok(read), Err)
+    section.failed.map_or(Ok(read), Err)
 }
 
 struct Input<'a> {
     reader: &'a mut dyn SnapshotReader,
+    section: Section,
     /// The error from reading the file, if any.
     failed: Option<SnapshotError>,
 }
 
 impl Read for Input<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let bytes = self.reader.read(Section::Rows, buffer.len());
+        let bytes = self.reader.read(self.section, buffer.len());
         let bytes =
             bytes.map_err(|error| io::Error::other(self.failed.insert(error).to_string()))?;
         buffer[..bytes.len()].copy_from_slice(&bytes);

@@ -259,8 +259,8 @@ impl SaveJob {
             Label::of(&self.context.directory, &header),
             below.map(|layer| &layer.snapshot),
         );
-        let sessions = |file: &mut dyn SnapshotWriter| self.replicated.write_sessions(file, label);
-        let mut writer = rows_file::create(store, (&header, below), sessions, rows)?;
+        let mut writer =
+            rows_file::create(store, (&header, below), (&self.replicated, label), rows)?;
         if has_state {
             self.write_state(writer.as_mut())?;
         }

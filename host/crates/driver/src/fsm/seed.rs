@@ -7,12 +7,16 @@ use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::image_file::{PageTree, load};
 use super::instance::FrozenImage;
+use super::key_archive::ArchiveSummary;
+use super::key_file::{read_archive, unloadable};
 use super::label::Label;
 use super::round_trip::{RoundTrip, RoundTripError, Unverified};
 use super::rows_file::read_rows;
 use super::sessions::Sessions;
 use super::solo::SoloError;
-use super::state_file::{SessionSection, copy_sections, read_sessions, write_sessions};
+use super::state_file::{
+    END_OF_RECORDS, Overread, SessionSection, copy_sections, read_up_to_archive, write_sessions,
+};
 use super::stop::StopReason;
 use crate::directory::DirectoryState;
 use crate::links::Links;
@@ -55,11 +59,13 @@ impl Seed {
         label: Label,
         files: &dyn SnapshotStore,
     ) -> Result<SnapshotRef, SoloError> {
-        let (old, (saved_sessions, mut host_state)) = read_header_and_sessions(saved)?;
+        let (old, ((saved_sessions, mut host_state), first_keys)) =
+            read_header_and_sessions(saved)?;
         let mut sessions = Sessions::default();
         sessions.keys = saved_sessions.keys;
         let mut header = self.header(old.spec);
         (header.image, header.rows) = (old.image, old.rows);
+        header.keys = old.keys.for_another_log();
         header.sessions.commands = sessions.keys.len() as u64;
         header.environment.time = header.environment.time.max(old.environment.time);
         if let Some(host_state) = &mut host_state {
@@ -84,7 +90,18 @@ impl Seed {
                 (&sessions, host_state.as_ref()),
                 Some(label.clone()),
             )?;
-            let sections = [Section::Rows, Section::State, Section::Pages];
+            if header.keys.rows.is_some() {
+                file.write(
+                    Section::Sessions,
+                    &[&END_OF_RECORDS[..], &first_keys].concat(),
+                )?;
+            }
+            let sections = [
+                Section::Sessions,
+                Section::Rows,
+                Section::State,
+                Section::Pages,
+            ];
             copy_sections(saved, file.as_mut(), &sections)?;
             Ok(file.finish()?)
         };
@@ -105,6 +122,7 @@ impl Seed {
             image: None,
             rows: None,
             version: ClusterVersion::NEWEST,
+            keys: ArchiveSummary::default(),
         }
     }
 }
@@ -116,7 +134,11 @@ pub fn restore_and_compare(
     machines: &dyn Machines,
     saved: &mut dyn SnapshotReader,
 ) -> Result<Option<Unverified>, SoloError> {
-    let (header, _) = read_header_and_sessions(saved)?;
+    let (header, (_, first_keys)) = read_header_and_sessions(saved)?;
+    let archive = read_archive(machines.store(), saved, &first_keys);
+    archive
+        .and_then(|archive| archive.map_err(unloadable))
+        .map_err(StopReason::from)?;
     let Some(summary) = &header.image else {
         return match RoundTrip::new(machines, None, &mut |_| Ok(())).of_file(saved) {
             Ok(()) => Ok(None),
@@ -144,10 +166,10 @@ pub fn restore_and_compare(
 
 fn read_header_and_sessions(
     saved: &mut dyn SnapshotReader,
-) -> Result<(SnapshotHeader, SessionSection), SoloError> {
+) -> Result<(SnapshotHeader, (SessionSection, Overread)), SoloError> {
     let header = SnapshotHeader::decode(saved.header());
     let header = header.map_err(|error| SoloError::Host(error.to_string()))?;
     let saved_sessions =
-        read_sessions(saved)?.map_err(|error| SoloError::Host(error.to_string()))?;
+        read_up_to_archive(saved)?.map_err(|error| SoloError::Host(error.to_string()))?;
     Ok((header, saved_sessions))
 }

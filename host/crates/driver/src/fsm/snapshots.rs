@@ -206,11 +206,10 @@ impl Snapshots {
             ..header.clone()
         };
         let label = Label::of(&self.context.directory, header);
-        let sessions = |file: &mut dyn SnapshotWriter| replicated.write_sessions(file, label);
         let mut writer = rows_file::create(
             &*self.context.snapshots,
             (header, None),
-            sessions,
+            (replicated, label),
             rows.as_ref(),
         )?;
         state(writer.as_mut())?;

@@ -12,6 +12,8 @@ use coracle_proto::GroupId;
 use super::dropped::LastDrop;
 use super::header::{HeaderError, SnapshotHeader};
 use super::host_state::HostState;
+use super::key_file::{read_archive, summary_of, unloadable};
+use super::keys::Overflow;
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::plugin_stats::PluginStats;
@@ -26,6 +28,9 @@ use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, Snapsho
 /// The prefix of an encoded mark. Older releases decode it as a no-op record, so they can still read the file for
 /// backups.
 const MARK_PREFIX: (Record, u8, u8) = (Record::Ended(0), 0, 0);
+
+/// Stands in place of a record's length if the [archived keys](super::key_file) follow.
+pub(super) const END_OF_RECORDS: [u8; 4] = u32::MAX.to_le_bytes();
 
 /// Why the session section of a snapshot cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -217,7 +222,7 @@ pub(super) fn write_sessions(
 /// What the session section holds: the sessions, and the host state of a machine with methods.
 pub(super) type SessionSection = (Sessions, Option<HostState>);
 
-/// Reads the header and the session section of a snapshot.
+/// Reads the header and the session section of a snapshot, without the archived keys.
 pub(super) fn read_header(
     context: &WorkerContext,
     group: GroupId,
@@ -226,6 +231,30 @@ pub(super) fn read_header(
     let mut reader = context
         .snapshots
         .open(group, snapshot.last, &snapshot.digest)?;
+    let (header, (section, _)) = read_checked(reader.as_mut(), group, snapshot)?;
+    Ok((header, section))
+}
+
+/// Like [`read_header`], with the archived keys.
+pub(super) fn read_header_and_keys(
+    context: &WorkerContext,
+    group: GroupId,
+    snapshot: &SnapshotRef,
+) -> Result<(SnapshotHeader, SessionSection), StopReason> {
+    let mut reader = context
+        .snapshots
+        .open(group, snapshot.last, &snapshot.digest)?;
+    let (header, (mut section, rest)) = read_checked(reader.as_mut(), group, snapshot)?;
+    let archive = read_archive(context.machines.store(), reader.as_mut(), &rest)?;
+    section.0.keys.archive = archive.map_err(unloadable)?;
+    Ok((header, section))
+}
+
+fn read_checked(
+    reader: &mut dyn SnapshotReader,
+    group: GroupId,
+    snapshot: &SnapshotRef,
+) -> Result<(SnapshotHeader, (SessionSection, Overread)), StopReason> {
     let damaged =
         |reason: String| StopReason::Gone(format!("snapshot {}: {reason}", snapshot.last));
     let header = SnapshotHeader::decode(reader.header())
@@ -237,8 +266,8 @@ pub(super) fn read_header(
         );
         return Err(damaged(reason));
     }
-    let read = read_sessions(reader.as_mut())?;
-    let (sessions, host_state) = read.map_err(|error| damaged(error.to_string()))?;
+    let read = read_up_to_archive(reader)?;
+    let ((sessions, host_state), rest) = read.map_err(|error| damaged(error.to_string()))?;
     if sessions.keys.len() as u64 != header.sessions.commands {
         let reason = format!(
             "the file contains {} sessions, but its header declares {}",
@@ -247,12 +276,21 @@ pub(super) fn read_header(
         );
         return Err(damaged(reason));
     }
-    Ok((header, (sessions, host_state)))
+    Ok((header, ((sessions, host_state), rest)))
 }
+
+/// The first bytes of the archived keys, which were read along with the last records.
+pub(super) type Overread = Vec<u8>;
 
 pub(super) fn read_sessions(
     reader: &mut dyn SnapshotReader,
 ) -> Result<Result<SessionSection, SessionsError>, StopReason> {
+    Ok(read_up_to_archive(reader)?.map(|(section, _)| section))
+}
+
+pub(super) fn read_up_to_archive(
+    reader: &mut dyn SnapshotReader,
+) -> Result<Result<(SessionSection, Overread), SessionsError>, StopReason> {
     let (mut sessions, mut is_past_keys) = (Sessions::default(), false);
     let mut host_state: Option<HostState> = None;
     let read = read_records(reader, &mut |record| {
@@ -271,11 +309,14 @@ pub(super) fn read_sessions(
         } else if record.is_empty() {
             is_past_keys = true;
         } else {
-            sessions.keys.insert(postcard::from_bytes(record)?);
+            // The archive is read separately, and only a malformed upload has keys that do not fit.
+            sessions
+                .keys
+                .insert(postcard::from_bytes(record)?, Overflow::Forget);
         }
         Ok(())
     })?;
-    Ok(read.map(|()| (sessions, host_state)))
+    Ok(read.map(|rest| ((sessions, host_state), rest)))
 }
 
 pub(super) fn encode_mark(mark: &Mark) -> Vec<u8> {
@@ -357,37 +398,47 @@ fn read_host_state(reader: &mut dyn SnapshotReader) -> Result<Option<HostState>,
     Ok(read.map_err(|error| error.to_string())?.1)
 }
 
-type RecordHandler<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;
+pub(super) type RecordHandler<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;
 
 /// Gives each record of the session section to `take`.
-fn read_records(
+pub(super) fn read_records(
     reader: &mut dyn SnapshotReader,
     take: RecordHandler<'_>,
-) -> Result<Result<(), SessionsError>, SnapshotError> {
-    let mut buffer = Vec::new();
+) -> Result<Result<Overread, SessionsError>, SnapshotError> {
+    let (mut buffer, has_archive) = (Vec::new(), summary_of(reader).rows.is_some());
     loop {
         let chunk = reader.read(Section::Sessions, CHUNK_BYTES)?;
         let end = chunk.is_empty();
         buffer.extend(chunk);
-        let used = match take_records(&buffer, take) {
+        let used = match take_records(&buffer, has_archive, take) {
             Ok(used) => used,
             Err(error) => return Ok(Err(error)),
         };
         buffer.drain(..used);
+        if let Some(rest) = buffer.strip_prefix(&END_OF_RECORDS) {
+            return Ok(Ok(rest.to_vec()));
+        }
         if end {
             break;
         }
     }
     Ok(match buffer.len() {
-        0 => Ok(()),
+        0 => Ok(buffer),
         bytes => Err(SessionsError::Cut { bytes }),
     })
 }
 
 /// Consumes the complete records at the start of `buffer`, and returns their size.
-fn take_records(buffer: &[u8], take: RecordHandler<'_>) -> Result<usize, SessionsError> {
+fn take_records(
+    buffer: &[u8],
+    has_archive: bool,
+    take: RecordHandler<'_>,
+) -> Result<usize, SessionsError> {
     let mut rest = buffer;
     while let Some((len, after)) = rest.split_first_chunk() {
+        if has_archive && *len == END_OF_RECORDS {
+            break;
+        }
         let claimed = u32::from_le_bytes(*len) as usize;
         if claimed > MAX_SESSION_RECORD_BYTES {
             return Err(SessionsError::TooLarge { claimed });

@@ -98,7 +98,7 @@ pub struct WorkerStatus {
     pub snapshot_has_skipped_entry: bool,
     /// Configuration as of `applied`.
     pub configuration: Configuration,
-    /// The number of stored idempotency keys.
+    /// The number of idempotency keys in memory.
     pub sessions: usize,
     /// Commands that failed since the last checkpoint.
     pub failures: u32,

@@ -28,8 +28,10 @@ pub struct Totals {
     pub failed: u64,
     /// The number of deduplicated retries.
     pub replayed: u64,
-    /// The number of idempotency keys evicted for lack of space.
+    /// The number of idempotency keys that were forgotten.
     pub forgotten: u64,
+    /// The present size of the idempotency keys on disk, which counts toward the limit `key_bytes`.
+    pub key_bytes: u64,
     /// How often the instance was replaced by one with another state, plugin or limits.
     pub beginnings: u64,
     /// Fuel of the calls that succeeded.

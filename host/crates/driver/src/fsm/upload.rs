@@ -14,12 +14,15 @@ use coracle_contract::{
 use super::header::SnapshotHeader;
 use super::host_state::HostState;
 use super::image_file::load;
+use super::key_archive::KeyArchive;
+use super::key_file::read_archive;
 use super::keys::IdempotencyKeys;
 use super::options::CHUNK_BYTES;
 use super::rows_file::read_within;
-use super::state_file::read_sessions;
+use super::state_file::{Overread, read_up_to_archive};
 use super::stop::{GuestFailure, StepError, StopReason};
 use crate::task::Step;
+use crate::version::ClusterVersion;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 
 /// Digits of an upload's digest that a replica's status may show.
@@ -31,6 +34,7 @@ pub(super) struct Upload {
     digest: Digest,
     header: SnapshotHeader,
     reader: Box<dyn SnapshotReader>,
+    first_archived: Overread,
 }
 
 impl Upload {
@@ -53,22 +57,40 @@ impl Upload {
             digest,
             header,
             reader,
+            first_archived: Overread::new(),
         })
     }
 
-    /// Reads the keys and the host state. `has_methods` describes the target fsm.
+    /// The cluster version of the fsm that saved the file.
+    pub(super) fn version(&self) -> ClusterVersion {
+        self.header.version
+    }
+
+    /// Reads the newest keys and the host state. `has_methods` describes the target fsm.
     pub(super) fn read_session_section(
         &mut self,
         has_methods: bool,
     ) -> Result<(IdempotencyKeys, Option<HostState>), StepError> {
-        let read = read_sessions(self.reader.as_mut());
+        let read = read_up_to_archive(self.reader.as_mut());
         let read = read.map_err(|_| missing(self.digest, "the file is damaged"))?;
         match read.map_err(unreadable)? {
             // Releases without methods cannot read the host state, so fail as they do to keep replicas identical.
-            (_, Some(_)) if !has_methods => Err(unreadable(
+            ((_, Some(_)), _) if !has_methods => Err(unreadable(
                 "the file was saved by a machine with methods, but the fsm has none: upgrade the fsm first",
             )),
-            (sessions, host_state) => Ok((sessions.keys, host_state)),
+            ((sessions, host_state), rest) => {
+                self.first_archived = rest;
+                Ok((sessions.keys, host_state))
+            }
+        }
+    }
+
+    /// Reads the archived keys, which directly follow what [`read_session_section`](Self::read_session_section) reads.
+    pub(super) fn archive(&mut self, machines: &dyn Machines) -> Result<KeyArchive, StepError> {
+        let read = read_archive(machines.store(), self.reader.as_mut(), &self.first_archived);
+        match read.map_err(|error| missing(self.digest, error))? {
+            Err(RowsError::Store(error)) => Err(StopReason::from(error).into()),
+            archive => archive.map_err(unreadable),
         }
     }
 

@@ -40,10 +40,12 @@ pub(super) enum Verdict {
     OutOfOrder,
     /// The command's session has ended.
     SessionEnded,
-    /// The command is a retry, but its session's outcomes below this number are no longer stored.
+    /// The command is a retry, but its outcome is no longer stored. In a session, no outcome below this number is.
     Forgotten { below: u64 },
     /// An operation has frozen the fsm.
     Frozen,
+    /// The command has a new idempotency key, and the archived keys exceed this limit.
+    KeysFull { limit: u64 },
 }
 
 impl Verdict {
@@ -128,6 +130,7 @@ impl Verdict {
                 replayed: true,
                 detail: None,
             },
+            Self::KeysFull { limit } => Answer::NotApplied(NotApplied::KeysFull { limit: *limit }),
             Self::KeyReused => Answer::NotApplied(NotApplied::KeyReused),
             Self::TooLarge { bytes, limit } => Answer::NotApplied(NotApplied::TooLarge {
                 bytes: *bytes,

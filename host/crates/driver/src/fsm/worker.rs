@@ -146,7 +146,9 @@ impl Worker {
                 self.holds.remove(&waiter);
             }
             (Task::Recall { waiter, key }, _) => {
-                let index = self.applier.replicated().entry_of(&key).unwrap_or(0);
+                // If the keys cannot be read, the key may be among them, and only the log can tell.
+                let entry = self.applier.replicated().entry_of(&key);
+                let index = entry.map_or(self.applier.applied(), |entry| entry.unwrap_or(0));
                 let answer = Answer::ReadAt { index };
                 self.outbox.report(Report::Answer { waiter, answer });
             }

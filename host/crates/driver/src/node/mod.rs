@@ -11,6 +11,7 @@ mod hosting;
 mod outbox;
 mod queue;
 mod random;
+mod running_time;
 mod status;
 mod strangers;
 mod tail;
@@ -38,6 +39,7 @@ pub use event::Event;
 pub use fitness::Unfit;
 pub use group::ReplicaKind;
 pub use outbox::{LeaderChange, Outbox, SendSnapshot, Stranger};
+pub use queue::MAX_KEYED_QUEUE_TIME;
 pub use random::Entropy;
 pub use status::{GroupStatus, SnapshotCondition};
 
@@ -135,6 +137,7 @@ impl Node {
         out: &mut Outbox,
     ) {
         out.evicted.append(&mut self.evicted);
+        self.shared.running_time.on_turn(now);
         let (mut groups, mut turn) = self.begin(now, wall, out);
         turn.log_reads = log_reads;
         for event in events {

@@ -3,9 +3,10 @@
 //! A *run* is a series of consecutive commands of one client session.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_proto::GroupId;
+use coracle_proto::{GroupId, Instant};
 
 use crate::Proposal;
 use crate::directory::DirectoryCommand;
@@ -13,10 +14,14 @@ use crate::task::{NotApplied, WaiterId};
 
 use super::NodeConfig;
 
+/// How long a command with an idempotency key may wait. This is a part of [`KEY_GRACE`](crate::fsm::KEY_GRACE).
+pub const MAX_KEYED_QUEUE_TIME: Duration = Duration::from_secs(60);
+
 /// Commands of one group that wait to be formed into entries, bounded in number and bytes.
 #[derive(Debug, Default)]
 pub(super) struct CommandQueue {
-    waiting: VecDeque<(Proposal, WaiterId)>,
+    /// Each proposal has the running time at which it arrived, in ascending order.
+    waiting: VecDeque<(Proposal, WaiterId, Instant)>,
     commands: usize,
     bytes: usize,
 }
@@ -27,6 +32,7 @@ pub(super) struct CommandBatch {
     pub(super) proposals: Vec<Proposal>,
     pub(super) waiters: Vec<WaiterId>,
     pub(super) commands: usize,
+    arrivals: Vec<Instant>,
     bytes: usize,
 }
 
@@ -48,6 +54,7 @@ impl CommandQueue {
     pub(super) fn push(
         &mut self,
         config: &NodeConfig,
+        now: Instant,
         proposal: Proposal,
         waiter: WaiterId,
     ) -> Result<(), NotApplied> {
@@ -67,8 +74,26 @@ impl CommandQueue {
         }
         self.bytes = bytes;
         self.commands += proposal.bodies().len();
-        self.waiting.push_back((proposal, waiter));
+        self.waiting.push_back((proposal, waiter, now));
         Ok(())
+    }
+
+    /// Removes the keyed commands that have waited for too long, and returns their waiters.
+    pub(super) fn expire(&mut self, now: Instant) -> Vec<WaiterId> {
+        let is_old = |arrival: Instant| now.since(arrival) > MAX_KEYED_QUEUE_TIME;
+        let mut expired = Vec::new();
+        if self.waiting.front().is_some_and(|oldest| is_old(oldest.2)) {
+            self.waiting.retain(|(proposal, waiter, arrival)| {
+                let has_key = matches!(proposal, Proposal::Command(one) | Proposal::Tentative(one) if one.key.is_some());
+                let expires = has_key && is_old(*arrival);
+                if expires {
+                    (self.commands, self.bytes) = (self.commands - 1, self.bytes - proposal.bytes());
+                    expired.push(*waiter);
+                }
+                !expires
+            });
+        }
+        expired
     }
 
     /// Removes the proposals for the next entry: as many as fit, and at least one. An entry has at most one proposal
@@ -78,7 +103,7 @@ impl CommandQueue {
         let (mut sessions, mut has_created) = (BTreeSet::new(), false);
         let creates_group =
             |body: &Bytes| group_id == GroupId::SYSTEM && DirectoryCommand::creates_a_group(body);
-        while let Some((proposal, waiter)) = self.waiting.pop_front() {
+        while let Some((proposal, waiter, arrival)) = self.waiting.pop_front() {
             let commands = batch.commands + proposal.bodies().len();
             let bytes = batch.bytes + proposal.bytes();
             let conflicts_with_batch = proposal
@@ -88,12 +113,13 @@ impl CommandQueue {
                     && std::mem::replace(&mut has_created, true);
             let full = commands > config.max_group_commands || bytes > config.max_group_bytes;
             if conflicts_with_batch || (full && batch.commands > 0) {
-                self.waiting.push_front((proposal, waiter));
+                self.waiting.push_front((proposal, waiter, arrival));
                 break;
             }
             (batch.commands, batch.bytes) = (commands, bytes);
             batch.proposals.push(proposal);
             batch.waiters.push(waiter);
+            batch.arrivals.push(arrival);
         }
         self.commands -= batch.commands;
         self.bytes -= batch.bytes;
@@ -113,15 +139,23 @@ impl CommandQueue {
         );
         self.commands += batch.commands;
         self.bytes += batch.bytes;
-        for pair in batch.proposals.into_iter().zip(batch.waiters).rev() {
-            self.waiting.push_front(pair);
+        let all = batch
+            .proposals
+            .into_iter()
+            .zip(batch.waiters)
+            .zip(batch.arrivals);
+        for ((proposal, waiter), arrival) in all.rev() {
+            self.waiting.push_front((proposal, waiter, arrival));
         }
     }
 
     /// Empties the queue and returns its waiters.
     pub(super) fn drain(&mut self) -> Vec<WaiterId> {
         (self.commands, self.bytes) = (0, 0);
-        self.waiting.drain(..).map(|(_, waiter)| waiter).collect()
+        self.waiting
+            .drain(..)
+            .map(|(_, waiter, _)| waiter)
+            .collect()
     }
 }
 
@@ -132,6 +166,28 @@ mod tests {
     use super::*;
 
     const KV: GroupId = GroupId(9);
+    const START: Instant = Instant(0);
+
+    #[test]
+    fn only_a_keyed_command_that_has_waited_for_long_expires() {
+        let (config, mut queue) = (NodeConfig::new(NodeId(1)), CommandQueue::default());
+        let keyed = Proposal::Command(crate::task::Command {
+            body: Bytes::from_static(b"abc"),
+            key: Some([1; 16]),
+            caller: None,
+        });
+        let later = START + MAX_KEYED_QUEUE_TIME;
+        queue.push(&config, START, command(1), WaiterId(0)).unwrap();
+        queue
+            .push(&config, START, keyed.clone(), WaiterId(1))
+            .unwrap();
+        queue.push(&config, later, keyed, WaiterId(2)).unwrap();
+
+        assert_eq!(queue.expire(later), []);
+        assert_eq!(queue.expire(later + Duration::from_secs(1)), [WaiterId(1)]);
+
+        assert_eq!(queue.take(&config, KV).waiters, [0, 2].map(WaiterId));
+    }
 
     #[test]
     fn an_entry_takes_what_fits_and_a_giant_goes_alone() {
@@ -143,7 +199,7 @@ mod tests {
         let mut queue = CommandQueue::default();
         for (waiter, size) in [6, 4, 1, 50, 1, 1, 1, 1].into_iter().enumerate() {
             queue
-                .push(&config, command(size), WaiterId(waiter as u64))
+                .push(&config, START, command(size), WaiterId(waiter as u64))
                 .unwrap();
         }
         assert_eq!(sizes(&queue.take(&config, KV)), [6, 4]);
@@ -165,7 +221,7 @@ mod tests {
         for (batch, commands) in [(GroupId::SYSTEM, 3), (KV, 4)] {
             let mut queue = CommandQueue::default();
             for proposal in [command(1), create.clone(), command(1), create.clone()] {
-                queue.push(&config, proposal, WaiterId(0)).unwrap();
+                queue.push(&config, START, proposal, WaiterId(0)).unwrap();
             }
             assert_eq!(queue.take(&config, batch).commands, commands);
         }
@@ -176,10 +232,12 @@ mod tests {
         let config = NodeConfig::new(NodeId(1));
         let mut queue = CommandQueue::default();
         for waiter in 0..3 {
-            queue.push(&config, command(1), WaiterId(waiter)).unwrap();
+            queue
+                .push(&config, START, command(1), WaiterId(waiter))
+                .unwrap();
         }
         let batch = queue.take(&config, KV);
-        queue.push(&config, command(1), WaiterId(3)).unwrap();
+        queue.push(&config, START, command(1), WaiterId(3)).unwrap();
         queue.put_back(batch);
         assert_eq!(queue.take(&config, KV).waiters, [0, 1, 2, 3].map(WaiterId));
         assert_eq!(queue.bytes, 0);
@@ -195,15 +253,18 @@ mod tests {
         };
         let mut queue = CommandQueue::default();
         let too_large = NotApplied::TooLarge { bytes: 9, limit: 8 };
-        assert_eq!(queue.push(&config, command(9), WaiterId(0)), Err(too_large));
-        assert_eq!(queue.push(&config, command(8), WaiterId(1)), Ok(()));
         assert_eq!(
-            queue.push(&config, command(8), WaiterId(2)),
+            queue.push(&config, START, command(9), WaiterId(0)),
+            Err(too_large)
+        );
+        assert_eq!(queue.push(&config, START, command(8), WaiterId(1)), Ok(()));
+        assert_eq!(
+            queue.push(&config, START, command(8), WaiterId(2)),
             Err(NotApplied::Busy)
         );
-        assert_eq!(queue.push(&config, command(4), WaiterId(3)), Ok(()));
+        assert_eq!(queue.push(&config, START, command(4), WaiterId(3)), Ok(()));
         assert_eq!(
-            queue.push(&config, command(0), WaiterId(4)),
+            queue.push(&config, START, command(0), WaiterId(4)),
             Err(NotApplied::Busy)
         );
     }

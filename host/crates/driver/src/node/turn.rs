@@ -12,6 +12,7 @@ use crate::version::ClusterVersion;
 
 use super::fitness::Fitness;
 use super::random::Jitter;
+use super::running_time::RunningTime;
 use super::strangers::ReportedGroups;
 use super::{Entropy, NodeConfig, Outbox};
 
@@ -28,6 +29,7 @@ pub(super) struct Shared {
     pub(super) is_comparing: bool,
     /// The cluster version, as far as this node knows.
     pub(super) version: ClusterVersion,
+    pub(super) running_time: RunningTime,
     /// The feature `timer-order` is in use.
     pub(super) orders_timers: bool,
     /// See [`Event::StoreKnownIn`](super::Event::StoreKnownIn).
@@ -46,6 +48,7 @@ impl Shared {
             fitness: Fitness::new(config.raft.priority),
             is_comparing: false,
             version: ClusterVersion::default(),
+            running_time: RunningTime::default(),
             orders_timers: false,
             stores_known_in: false,
             down: BTreeSet::new(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use coracle_contract::Digest;
 use coracle_contract::rows::{ROW_OVERHEAD, RowsSummary, Store};
-use coracle_driver::fsm::{Extents, SnapshotHeader, read_rows};
+use coracle_driver::fsm::{Extents, SnapshotHeader, plain_sessions, read_rows};
 use coracle_driver::{Section, SnapshotReader};
 use coracle_log::SnapshotStream;
 
@@ -26,6 +26,7 @@ pub(crate) struct FlatSnapshot {
     /// The approximate size of the output file.
     pub(crate) bytes: u64,
     layers: Layers,
+    has_linked_rows: bool,
     store: Option<Arc<dyn Store>>,
 }
 
@@ -38,7 +39,10 @@ impl FlatSnapshot {
             // The page count stays an upper bound, which only makes the next full snapshot happen sooner.
             image.layers = 1;
         }
-        let linked = header.rows.iter().filter(|_| !top.files().is_empty());
+        let key_files = std::mem::take(&mut header.keys.files) as usize;
+        let has_linked_rows = top.files().len() > key_files;
+        let linked = header.rows.iter().filter(|_| has_linked_rows);
+        let linked = linked.chain(header.keys.rows.iter().filter(|_| key_files > 0));
         let layer_sizes = layers.iter().map(|layer| unlinked_bytes(layer.as_ref()));
         let bytes = layer_sizes
             .chain(linked.map(plain_bytes))
@@ -47,6 +51,7 @@ impl FlatSnapshot {
             header,
             bytes,
             layers,
+            has_linked_rows,
             store,
         })
     }
@@ -61,8 +66,11 @@ impl FlatSnapshot {
             .last_mut()
             .expect("invariant: a snapshot has at least one layer");
         let state = self.header.has_state().then_some(Section::State);
-        for section in [Section::Sessions, Section::Rows].into_iter().chain(state) {
-            if section == Section::Rows && !top.files().is_empty() {
+        plain_sessions(self.store.clone(), top.as_mut(), &mut |bytes| {
+            emit(Section::Sessions, bytes)
+        })?;
+        for section in [Section::Rows].into_iter().chain(state) {
+            if section == Section::Rows && self.has_linked_rows {
                 let rows = read_rows(self.store.clone(), top.as_mut())?;
                 for chunk in rows.iter().flat_map(|rows| rows.plain()) {
                     emit(section, &chunk?)?;

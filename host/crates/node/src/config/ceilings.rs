@@ -26,6 +26,8 @@ const CEILINGS: Limits = Limits {
     timer_bytes: 1 << 30,
     event_bytes: 256 << 20,
     store_bytes: 256 << 30,
+    key_ms: 366 * 24 * 60 * 60 * 1000,
+    key_bytes: 1 << 40,
 };
 
 /// The highest ceilings that an operator can configure.

@@ -26,6 +26,7 @@ pub(crate) struct Fsms {
     store: Family<Fsm, Gauge>,
     store_used: Family<Fsm, Fraction>,
     keys: Family<Fsm, Gauge>,
+    key_bytes: Family<Fsm, Gauge>,
     forgotten: Family<Fsm, Counter>,
     failures: Family<Fsm, Gauge>,
     snapshot_index: Family<Fsm, Gauge>,
@@ -78,10 +79,11 @@ impl Fsms {
             rows: c.gauges("fsm_rows", "Rows of all tables and indexes"),
             store: c.gauges("fsm_store_bytes", "Size of all rows, as counted against the limit store_bytes"),
             store_used: c.fractions("fsm_store_used_ratio", "Used fraction of the limit store_bytes"),
-            keys: c.gauges("fsm_keys", "Stored idempotency keys"),
+            keys: c.gauges("fsm_keys", "Idempotency keys in memory"),
+            key_bytes: c.gauges("fsm_key_bytes", "Size of the idempotency keys on disk"),
             forgotten: c.counters(
                 "fsm_keys_forgotten",
-                "Idempotency keys evicted by newer keys",
+                "Idempotency keys forgotten",
             ),
             failures: c.gauges(
                 "fsm_failures",
@@ -157,6 +159,7 @@ impl Fsms {
             &self.rows,
             &self.store,
             &self.keys,
+            &self.key_bytes,
             &self.failures,
             &self.snapshot_index,
             &self.unexportable,
@@ -258,6 +261,7 @@ impl Fsms {
         set_counter(&self.fuel, &fsm, totals.fuel + totals.fuel_of_failed);
         set(&self.memory, &fsm, worker.memory_bytes);
         set(&self.keys, &fsm, worker.sessions as u64);
+        set(&self.key_bytes, &fsm, totals.key_bytes);
         set_counter(&self.forgotten, &fsm, totals.forgotten);
         set(
             &self.failures,

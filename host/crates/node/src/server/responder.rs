@@ -1,7 +1,6 @@
 //! Handles messages and requests from peers.
 
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_client::{Code, Happening};
@@ -25,11 +24,8 @@ use crate::server::placement::rollback_data::{serve_entries, serve_state};
 use crate::server::rpc::bulk::{Bulk, LinkedLengths};
 use crate::server::rpc::reply::{CallReply, Certificate, Unwilling};
 use crate::server::rpc::wire::encode_result;
-use crate::server::rpc::{Call, Failure, FailureKind, Reply as _, Request, request};
+use crate::server::rpc::{CALL_TIMEOUT, Call, Failure, FailureKind, Reply as _, Request, request};
 use crate::server::services::Services;
-
-/// The timeout for handling a peer's call. The peer's own deadline is usually earlier.
-const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Receives what peers send.
 #[derive(Debug)]

@@ -28,3 +28,6 @@ impl fmt::Debug for Redacted {
         f.write_str("hidden")
     }
 }
+
+/// The timeout for handling a peer's call. The peer's own deadline is usually earlier.
+pub(crate) const CALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);

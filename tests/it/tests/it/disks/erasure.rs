@@ -121,7 +121,7 @@ fn the_recipe_erases_events_and_remembered_answers() {
         &format!("call shop done ticket={}", taken["ticket"]),
     );
 
-    ok(&cluster, "fsm limits shop event_bytes=1024");
+    ok(&cluster, "fsm limits shop event_bytes=1024 key_ms=0");
     let client = cluster.client();
     cluster.run(async {
         let mut clients = JoinSet::new();

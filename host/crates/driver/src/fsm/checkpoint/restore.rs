@@ -28,6 +28,7 @@ use crate::fsm::timers;
 use crate::fsm::upload::Upload;
 use crate::links::{LinkEntry, Links, Route};
 use crate::operations::Mark;
+use crate::version::ClusterVersion;
 
 /// An upload that the guest has accepted. It exists only in memory, so a restart stages it again from the log.
 #[derive(Debug)]
@@ -58,6 +59,7 @@ impl Staged {
 struct HostPart {
     spec: MachineSpec,
     schema: Option<Arc<Schema>>,
+    version: ClusterVersion,
     keys: IdempotencyKeys,
     routes: BTreeMap<String, Route>,
     host_state: Option<HostState>,
@@ -123,11 +125,13 @@ impl Checkpoint<'_> {
     ) -> Result<Staged, StepError> {
         let mut upload = Upload::open(&*self.context.snapshots, digest, spec)?;
         self.save_until(0)?;
-        let (keys, host_state) =
+        let (mut keys, host_state) =
             upload.read_session_section(self.replicated.host_state().is_some())?;
+        keys.archive = upload.archive(&*self.context.machines)?;
         let host = HostPart {
             spec: spec.clone(),
             schema: self.guest.schema(),
+            version: upload.version(),
             keys,
             routes: BTreeMap::new(),
             host_state,
@@ -240,6 +244,8 @@ impl Checkpoint<'_> {
         if let Some(live) = next.host_state_mut() {
             live.replace_links(self.position, saved.cloned());
         }
+        // The upload may have what only its version can save, even if this entry has no stamp.
+        next.switch_to(host.version);
         next.replace_keys(host.keys.clone());
         next.replace_host_state(self.position.index, host.host_state.clone());
         next.begin(self.environment, schema);

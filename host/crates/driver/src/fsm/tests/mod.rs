@@ -5,6 +5,7 @@ mod events;
 mod groups;
 mod hooks;
 mod images;
+mod key_archive;
 mod keys;
 mod memory;
 mod messages;

@@ -99,7 +99,12 @@ impl Proposals {
             return Err(refusal);
         }
         self.batching.on_arrival(turn.now);
-        let pushed = self.queue.push(turn.config, proposal, waiter);
+        let pushed = self.queue.push(
+            turn.config,
+            turn.shared.running_time.now(),
+            proposal,
+            waiter,
+        );
         pushed.map_err(|refusal| match refusal {
             NotApplied::Busy if replica.health.availability == Availability::Uncommitted => {
                 NotApplied::Uncommitted

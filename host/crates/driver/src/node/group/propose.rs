@@ -13,7 +13,7 @@ use super::{Group, Turn, not_applied};
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::payload::{Body, encode_batch, stamp};
-use crate::task::{Answer, Task, UnknownReason, WaiterId};
+use crate::task::{Answer, NotApplied, Task, UnknownReason, WaiterId};
 use crate::version::ClusterVersion;
 
 /// The core's response to a proposal.
@@ -71,6 +71,9 @@ impl Group {
             && let Some(position) = self.propose_host(turn, &Body::Checkpoint, None)
         {
             self.proposals.checkpoint.proposed(position.index);
+        }
+        for waiter in self.proposals.queue.expire(turn.shared.running_time.now()) {
+            turn.refuse(waiter, NotApplied::Busy);
         }
         while !self.proposals.queue.is_empty() && self.proposals.may_append(&self.replica, turn) {
             let batch = self.proposals.queue.take(turn.config, self.replica.group);
@@ -212,7 +215,7 @@ impl Group {
     fn propose(&mut self, turn: &mut Turn<'_>, payload: Bytes) -> Option<ProposalResult> {
         let payload = match turn.shared.version {
             ClusterVersion::V0_4 => payload,
-            ClusterVersion::V0_5 => stamp(&payload, turn.now.0),
+            ClusterVersion::V0_5 => stamp(&payload, turn.shared.running_time.now().0),
         };
         let id = ProposalId(turn.shared.next_id());
         self.proposal_result = None;

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::backup::links::QUEUE_OVERSHOOT;
+use crate::config::highest;
 use crate::migration::saved;
 use crate::server::artifacts::transfers::{TransferError, blocking, on_disk};
 use crate::server::artifacts::{ArtifactStore, FetchError, fetch_failed_everywhere};
@@ -56,19 +57,18 @@ impl ArtifactStore {
         let more = bytes.len() as u64;
         let end = offset.saturating_add(more);
         let files = self.files.clone();
-        let rows = tokio::task::spawn_blocking(move || {
-            SnapshotHeader::decode(&files.image_header(&image)?)
-                .ok()?
-                .rows
+        let header = tokio::task::spawn_blocking(move || {
+            SnapshotHeader::decode(&files.image_header(&image)?).ok()
         });
-        let rows = rows
-            .await
-            .ok()
-            .flatten()
-            .map_or(0, |rows| rows.bytes().min(self.max_row_bytes()));
-        self.check_image_size(end, rows)?;
+        let (rows, keys) = header.await.ok().flatten().map_or((0, 0), |header| {
+            let rows = header
+                .rows
+                .map_or(0, |rows| rows.bytes().min(self.max_row_bytes()));
+            (rows, header.keys.bytes().min(highest("key_bytes")))
+        });
+        self.check_image_size(end, rows, keys)?;
         let what = Attachment::Image(image);
-        let check = |used| self.check_share(tenant, used, more, rows);
+        let check = |used| self.check_share(tenant, used, more, (rows, keys));
         self.uses
             .record_upload(what, &owner.unwrap_or_default(), end, check)?;
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
@@ -82,17 +82,18 @@ impl ArtifactStore {
     /// Fails if the tenant's images on this node, including converted ones, exceed its share.
     pub(crate) fn check_uploaded_bytes(&self, tenant: &str) -> Result<(), Failure> {
         let owner = self.cluster.directory().tenant_key(tenant);
-        self.check_share(Some(tenant), self.uses.uploaded(&owner), 0, 0)
+        self.check_share(Some(tenant), self.uses.uploaded(&owner), 0, (0, 0))
     }
 
     /// Refuses `more` image bytes if they exceed the tenant's snapshot and table quotas, or half of the disk space that
-    /// others leave. `rows` is the row size that the image declares, because its fsm may not exist yet.
+    /// others leave. `rows` and `keys` are the sizes of the rows and of the archived idempotency keys that the image
+    /// declares, because its fsm may not exist yet.
     fn check_share(
         &self,
         tenant: Option<&str>,
         used: u64,
         more: u64,
-        rows: u64,
+        (rows, keys): (u64, u64),
     ) -> Result<(), Failure> {
         let directory = self.cluster.directory();
         let quota = Quota::SnapshotBytes;
@@ -112,6 +113,7 @@ impl ArtifactStore {
             let messages =
                 messages.or_else(|| directory.usage(tenant?).remove(&Quota::MessageBytes));
             let most = most.saturating_add(messages.unwrap_or(0).saturating_mul(QUEUE_OVERSHOOT));
+            let most = most.saturating_add(keys);
             max_image_bytes(most.saturating_add(allowed.map_or(rows, |quota| rows.min(*quota))))
         });
         if used.saturating_add(more) > most {
@@ -138,14 +140,14 @@ impl ArtifactStore {
         limits.fold(self.max_store_bytes, u64::max)
     }
 
-    /// Refuses an image that is longer than any valid snapshot with `rows` bytes of rows.
-    fn check_image_size(&self, length: u64, rows: u64) -> Result<(), Failure> {
+    /// Refuses an image that is longer than any valid snapshot with so many bytes of rows and of archived keys.
+    fn check_image_size(&self, length: u64, rows: u64, keys: u64) -> Result<(), Failure> {
         let directory = self.cluster.directory();
         // The ceiling may have been lowered since an fsm was created.
         let fsms = directory.fsms.values();
         let limits = fsms.map(|fsm| directory.limits_of(fsm).snapshot_bytes);
         let state = limits.fold(self.max_snapshot_bytes, u64::max);
-        let most = max_image_bytes(state.saturating_add(rows));
+        let most = max_image_bytes(state.saturating_add(rows).saturating_add(keys));
         if length <= most {
             return Ok(());
         }
@@ -323,7 +325,7 @@ impl ArtifactStore {
         let mut reader = self.peers.fetch(source, &wanted).await?;
         let failed = |failure: Failure| FetchError::Failed(failure.to_string());
         let length = reader.length();
-        self.check_image_size(length, self.max_row_bytes())
+        self.check_image_size(length, self.max_row_bytes(), highest("key_bytes"))
             .map_err(failed)?;
         // Resume any earlier attempt, because a large image may take longer than one request from the leader.
         let files = self.files.clone();

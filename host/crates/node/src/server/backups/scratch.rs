@@ -99,8 +99,9 @@ impl Scratch for NodeVerifier {
         }
         let (plugins, digest) = (&self.artifacts.plugins, fsm.header.spec.plugin);
         let pages = fsm.header.image.as_ref().map_or(0, |image| image.pages);
-        // Rows need disk space instead of memory.
-        let rows = fsm.header.rows.as_ref().map_or(0, plain_bytes);
+        // Rows and archived keys need disk space instead of memory.
+        let rows = fsm.header.rows.iter().chain(&fsm.header.keys.rows);
+        let rows = rows.map(plain_bytes).fold(0, u64::saturating_add);
         if rows > 0 && self.artifacts.room.check(rows, 0).is_err() {
             return Ok(None);
         }

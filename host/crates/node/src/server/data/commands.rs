@@ -4,6 +4,7 @@
 //! consecutive commands of a session. A *gate* is a capability that depends on the fsm's engine epoch (version of the
 //! rules for running plugins).
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use crate::api::{self, ApiError, Caller, Message};
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::Inbox;
+use crate::server::data::freezes::Freezes;
 use crate::server::data::meter::{CallOutcome, Meter, RequestKind};
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::Fsms;
@@ -48,6 +50,7 @@ pub(crate) struct Commands {
     router: Arc<Router>,
     throttle: Arc<Throttle>,
     meter: Arc<Meter>,
+    pub(crate) freezes: Arc<Freezes>,
 }
 
 impl Commands {
@@ -66,6 +69,7 @@ impl Commands {
             router: Arc::clone(&parts.router),
             throttle: Arc::clone(throttle),
             meter: Arc::clone(meter),
+            freezes: Freezes::new(),
         })
     }
 
@@ -89,7 +93,8 @@ impl Commands {
             .begin(group, sent, std::slice::from_ref(&command.body));
         // A tentative command may return "not yet" to be retried after an event. That requires the feature `methods`;
         // without it, send an ordinary command, which an older leader also understands.
-        let applied =
+        let has_key = apply.key.is_some();
+        let routed = async {
             if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
                 let here = |request| self.try_here(request, deadline);
                 Box::pin(
@@ -100,7 +105,9 @@ impl Commands {
             } else {
                 let here = |request| self.apply_here(request, deadline);
                 self.router.propose(group, apply, deadline, here).await
-            };
+            }
+        };
+        let applied = self.unless_frozen(has_key, pin!(routed)).await;
         let applied = match applied.inspect_err(|failure| metered.fail(failure)) {
             Ok(applied) => applied,
             Err(failure) => {
@@ -318,9 +325,24 @@ impl Commands {
             caller,
             body,
         } = apply;
-        let caller = self.caller_if_supported(group, caller, deadline).await?;
-        let proposal = kind(Command { body, key, caller });
-        self.propose(group, proposal, deadline).await
+        let proposed = async {
+            let caller = self.caller_if_supported(group, caller, deadline).await?;
+            let proposal = kind(Command { body, key, caller });
+            self.propose(group, proposal, deadline).await
+        };
+        self.unless_frozen(key.is_some(), pin!(proposed)).await
+    }
+
+    /// Runs the work for a command. If the command has an idempotency key, a freeze of this node ends the work.
+    async fn unless_frozen(
+        &self,
+        has_key: bool,
+        work: impl Future<Output = Result<Applied, Failure>>,
+    ) -> Result<Applied, Failure> {
+        match has_key {
+            true => self.freezes.guard(work).await,
+            false => work.await,
+        }
     }
 
     pub(crate) async fn run_here(

@@ -250,6 +250,11 @@ impl Lifecycle {
         request: &request::CreateFsms,
         deadline: Instant,
     ) -> Result<(), Failure> {
+        if request.fsm.limits.need_version() {
+            self.features
+                .require_version("setting `key_ms` or `key_bytes`", deadline)
+                .await?;
+        }
         let features = [
             request.fsm.limits.need_store().then_some(Feature::Store),
             (!request.fsm.limits.suit_older_nodes()).then_some(Feature::Methods),

@@ -313,6 +313,11 @@ impl Upgrades {
             .map_err(|error| bad_request(error.to_string()))?;
         let allowed = self.settings.file.check_limits(&limits, Some(&old_limits));
         allowed.map_err(bad_request)?;
+        if limits.need_version() {
+            self.features
+                .require_version("setting `key_ms` or `key_bytes`", deadline)
+                .await?;
+        }
         if limits.need_store() {
             self.features.use_feature(Feature::Store, deadline).await?;
         }

@@ -17,7 +17,7 @@ use crate::server::rpc::hints::{near, percent};
 /// The maximum number of fsms that a node reports per kind. Each fsm has its own values, so it needs its own finding.
 const MAX_NAMED: usize = 8;
 
-/// The percentage of `store_bytes` at which tables count as nearly full.
+/// The percentage of `store_bytes` or `key_bytes` that counts as nearly full.
 const FULL_PERCENT: u64 = 80;
 
 /// One node's limit findings, by fsm name.
@@ -28,11 +28,16 @@ pub(super) struct LimitFindings {
     states: BTreeMap<String, Finding>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     rows: BTreeMap<String, Finding>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    keys: BTreeMap<String, Finding>,
 }
 
 impl LimitFindings {
     pub(super) fn is_empty(&self) -> bool {
-        self.commands.is_empty() && self.states.is_empty() && self.rows.is_empty()
+        self.commands.is_empty()
+            && self.states.is_empty()
+            && self.rows.is_empty()
+            && self.keys.is_empty()
     }
 
     /// Collects the findings for the local replicas of the `named` fsms.
@@ -58,10 +63,13 @@ impl LimitFindings {
                 .map(|needs| state_finding(name, needs, &spec.limits, hints));
             let rows = status.rows.as_ref().filter(|_| leads);
             let rows = rows.map(|rows| table_finding(name, rows.bytes(), &spec.limits, hints));
+            let keys =
+                leads.then(|| key_finding(name, status.totals.key_bytes, &spec.limits, hints));
             for (all, finding) in [
                 (&mut found.commands, commands),
                 (&mut found.states, state),
                 (&mut found.rows, rows),
+                (&mut found.keys, keys),
             ] {
                 if let Some(finding) = finding.flatten().filter(|_| all.len() < MAX_NAMED) {
                     all.insert(name.to_owned(), finding.with_lasting(true));
@@ -79,8 +87,12 @@ pub(super) fn add(health: &mut Health, survey: &Survey) {
         all.commands.extend(report.at_limits.commands.clone());
         all.states.extend(report.at_limits.states.clone());
         all.rows.extend(report.at_limits.rows.clone());
+        all.keys.extend(report.at_limits.keys.clone());
     }
-    for (_, finding) in [all.commands, all.states, all.rows].into_iter().flatten() {
+    for (_, finding) in [all.commands, all.states, all.rows, all.keys]
+        .into_iter()
+        .flatten()
+    {
         health.condition = health.condition.max(finding.condition);
         health.findings.push(finding);
     }
@@ -137,6 +149,18 @@ fn state_finding(
             problem,
             hints.for_needs(fsm, near(needs, limits)),
         )
+    })
+}
+
+fn key_finding(fsm: &str, bytes: u64, limits: &Limits, hints: &Hints) -> Option<Finding> {
+    let share = percent(bytes, limits.key_bytes);
+    (bytes > 0 && share >= FULL_PERCENT).then(|| {
+        let problem = format!(
+            "{fsm}: its idempotency keys take {share} % of `key_bytes`, beyond which commands with new keys are \
+             refused"
+        );
+        let more = hints.for_needs(fsm, [("key_bytes", bytes, limits.key_bytes)]);
+        Finding::new(Condition::Degraded, problem, format!("{more}, or lower `key_ms`"))
     })
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use coracle_client::{Code, Outcome, exact_code};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, printable};
 use coracle_driver::directory::{Quota, Refusal};
+use coracle_driver::fsm::MAX_ARCHIVED_OUTCOME_BYTES;
 use coracle_driver::operations::OperationRefusal;
 use coracle_driver::shares::Throttled;
 use coracle_driver::task::{Step, UnknownReason};
@@ -342,6 +343,11 @@ pub(crate) enum FailureKind {
     },
     #[error("the change is still converting tables, and continues without this request")]
     UpgradePending { id: Index },
+    #[error(
+        "the command with this idempotency key has already run, and was not run again. Its answer had over \
+         {MAX_ARCHIVED_OUTCOME_BYTES} bytes and is no longer stored: query the fsm for the result"
+    )]
+    Forgotten,
 }
 
 impl FailureKind {
@@ -359,7 +365,7 @@ impl FailureKind {
             Self::Suspended { .. } => Code::Suspended,
             Self::Refused { .. } | Self::NotYet { .. } => Code::Refused,
             Self::BadCall { .. } | Self::NoMethods => Code::BadRequest,
-            Self::Reset | Self::Compacted => Code::Conflict,
+            Self::Reset | Self::Compacted | Self::Forgotten => Code::Conflict,
             Self::Failed { class } => match class {
                 FailureClass::Trap => Code::Trap,
                 FailureClass::Fuel => Code::Fuel,
@@ -529,7 +535,13 @@ impl Failure {
     /// Returns whether the request was applied.
     pub(crate) fn outcome(&self) -> Outcome {
         match self.code() {
-            _ if matches!(self.why, FailureKind::InDoubt { .. }) => Outcome::Unknown,
+            _ if matches!(
+                self.why,
+                FailureKind::InDoubt { .. } | FailureKind::Forgotten
+            ) =>
+            {
+                Outcome::Unknown
+            }
             Code::Refused => Outcome::Applied,
             Code::Timeout | Code::OutcomeUnknown => Outcome::Unknown,
             _ => Outcome::NotApplied,
@@ -540,7 +552,10 @@ impl Failure {
     pub(crate) fn is_final(&self) -> bool {
         matches!(
             self.why,
-            FailureKind::Ended { .. } | FailureKind::Stuck { .. } | FailureKind::InDoubt { .. }
+            FailureKind::Ended { .. }
+                | FailureKind::Stuck { .. }
+                | FailureKind::InDoubt { .. }
+                | FailureKind::Forgotten
         )
     }
 
@@ -631,6 +646,7 @@ impl From<Failure> for ApiError {
             FailureKind::NotYet { topic } => error
                 .with_reply(topic.into())
                 .with_exact_code(exact_code::NOT_YET),
+            FailureKind::Forgotten => error.with_exact_code(exact_code::FORGOTTEN),
             FailureKind::BadCall { .. } => error.with_exact_code(exact_code::BAD_CALL),
             FailureKind::NoMethods => error.with_exact_code(exact_code::NO_METHODS),
             FailureKind::UpgradePending { id } => error

@@ -382,7 +382,10 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
                 .collect(),
             withheld,
         }),
-        Answer::Forgotten { .. } => Err(FailureKind::Nonsense.into()),
+        Answer::Forgotten { .. } => Err(Failure {
+            replayed: true,
+            ..FailureKind::Forgotten.into()
+        }),
         Answer::ReadAt { index } | Answer::Changed { index } => Ok(CallReply::At { index }),
         Answer::Transferred { leader } => Ok(CallReply::Leader {
             node: leader.node.0,
@@ -416,6 +419,13 @@ fn not_applied(why: NotApplied) -> FailureKind {
         NotApplied::OutOfOrder => FailureKind::OutOfOrder,
         NotApplied::SessionEnded => FailureKind::SessionEnded,
         NotApplied::KeyReused => FailureKind::KeyReused,
+        NotApplied::KeysFull { limit } => FailureKind::Other {
+            code: Code::Quota,
+            words: format!(
+                "the fsm's idempotency keys exceed its limit `key_bytes` of {limit}, so it takes no new key until \
+                 old ones expire: raise `key_bytes` or lower `key_ms` with `coracle fsm limits`"
+            ),
+        },
         // A freeze ends by itself, so the router retries.
         NotApplied::Unavailable { reason } if reason == FROZEN => FailureKind::Other {
             code: Code::Unavailable,

@@ -624,6 +624,7 @@ fn reasons() -> Vec<FailureKind> {
             }),
         },
         W::UpgradePending { id: 9 },
+        W::Forgotten,
     ]
 }
 
@@ -669,6 +670,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("calls.v11.hex").starts_with(&kept("calls.v10.hex")));
     assert!(kept("calls.v12.hex").starts_with(&kept("calls.v11.hex")));
     assert!(kept("calls.v13.hex").starts_with(&kept("calls.v12.hex")));
+    assert!(kept("failure-reasons.v5.hex").starts_with(&kept("failure-reasons.v4.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));
     assert!(kept("replies.v2.hex").starts_with(&kept("replies.v1.hex")));
@@ -685,7 +687,7 @@ fn every_reply_has_its_golden_bytes() {
 fn every_failure_has_its_golden_bytes() {
     let reason = |bytes: &[u8]| decode(bytes).map(|(why, _): (FailureKind, _)| why);
     check_variants(
-        "../../golden/failure-reasons.v4.hex",
+        "../../golden/failure-reasons.v5.hex",
         reasons(),
         encode,
         reason,
