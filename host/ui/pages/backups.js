@@ -155,16 +155,20 @@ function edit(backups) {
     h("input", { required: true, value: schedule?.to }),
     h("input", { value: schedule?.key_file ?? "" }),
   ];
+  const noEncryption = h("input", { type: "checkbox" });
+  noEncryption.addEventListener("change", () => (key.disabled = noEncryption.checked));
   const fields = [
     field("Destination", to, "`s3://bucket/prefix`, or the absolute path of a directory that all nodes share."),
     h("div", "pairs", field("Every", every), field("Unit", unit)),
     field("Backups to keep", keep, "Older backups are deleted."),
-    field("Key file", key, "The path of the key on every node. Without a key, backups are not encrypted."),
+    field("Key file", key, "The path of the key on every node. If it is empty, the schedule keeps its present key."),
+    choice(noEncryption, "Do not encrypt (--no-encryption). A new destination on S3 needs either this or a key."),
     pruningConsent(backups, "Resume pruning, which deletes older backups now"),
   ];
   confirmDialog("Backup schedule", fields, "Save", async () => {
     const every_seconds = every.valueAsNumber * Number(unit.value);
-    const wanted = { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, key_file: key.value.trim() || null };
+    const encryption = noEncryption.checked ? { no_encryption: true } : { key_file: key.value.trim() || null };
+    const wanted = { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, ...encryption };
     await send(
       "PUT",
       "/v1/backups/schedule",

@@ -34,6 +34,11 @@ pub enum Error {
     #[error("{0} is not encrypted: omit the key, or choose another location")]
     NotEncrypted(Location),
     #[error(
+        "{0} is a new location on S3, so it needs a key: create one with `coracle backup key FILE` and pass it with \
+         --key, or pass --no-encryption"
+    )]
+    EncryptionUndecided(Location),
+    #[error(
         "{file} has format {format}, but this release supports formats up to {LINKS_FORMAT}: use a newer release"
     )]
     Newer { file: String, format: u32 },

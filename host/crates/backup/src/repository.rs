@@ -63,9 +63,27 @@ impl Repository {
         Ok(Self { store, ..first })
     }
 
-    /// Opens a repository, creating it if necessary.
+    /// Opens a repository, creating it if necessary. A new repository on S3 needs a key, because its files are beyond
+    /// the protection of this machine's file permissions.
     pub async fn create(location: &Location, key: Option<Key>) -> Result<Self, Error> {
+        let may_create = key.is_some() || matches!(location, Location::Folder(_));
+        Self::open_or_create(location, key, may_create).await
+    }
+
+    /// Like [`create`](Self::create) without a key, for a user who has explicitly refused encryption.
+    pub async fn create_unencrypted(location: &Location) -> Result<Self, Error> {
+        Self::open_or_create(location, None, true).await
+    }
+
+    async fn open_or_create(
+        location: &Location,
+        key: Option<Key>,
+        may_create: bool,
+    ) -> Result<Self, Error> {
         let repository = match Self::open(location, key.clone()).await {
+            Err(Error::NoRepository(_)) if !may_create => {
+                return Err(Error::EncryptionUndecided(location.clone()));
+            }
             Err(Error::NoRepository(_)) => {
                 let new = Self::new(Store::at(location, s3::OUTAGE_TIMEOUT)?, key);
                 new.store.begin().await?;

@@ -28,7 +28,7 @@ scope of your access token. Only data that LOCATION does not already contain is 
 interrupted backup.
 
 For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. For S3-compatible servers, also use
-AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
+AWS_ENDPOINT_URL and AWS_CA_BUNDLE. The first backup to a location on S3 needs --key or --no-encryption.
 
 Examples:
   coracle backup backups
@@ -43,6 +43,9 @@ pub(super) struct Backup {
     /// The encryption key file, from `coracle backup key`
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Allow a new location on S3 to be unencrypted
+    #[arg(long, conflicts_with = "key")]
+    no_encryption: bool,
     #[command(flatten)]
     part: ScopeArgs,
     /// Check all existing data in LOCATION first, and rewrite damaged files; by default, each backup checks 64 MiB
@@ -75,6 +78,7 @@ impl Backup {
         match (&self.command, &self.location) {
             (Some(_), _)
                 if self.key.is_some()
+                    || self.no_encryption
                     || self.read_all
                     || words.iter().any(|word| word.is_some()) =>
             {
@@ -101,6 +105,7 @@ impl Backup {
                 take::run(
                     global,
                     &LocationArgs { location, key },
+                    self.no_encryption,
                     &self.part,
                     self.read_all,
                 )

@@ -26,9 +26,12 @@ pub struct BackupSchedule {
     /// The number of scheduled backups to retain.
     #[schemars(range(min = 1))]
     pub keep: u32,
-    /// The absolute path of the encryption key file, which must exist on every node. If absent, backups are not
-    /// encrypted.
+    /// The absolute path of the encryption key file, which must exist on every node. If absent in a request, the
+    /// schedule keeps its present key. If absent in a response, backups are not encrypted.
     pub key_file: Option<String>,
+    /// Refuses encryption. A request needs this to drop the schedule's key, or to begin a location on S3 without a key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_encryption: bool,
     /// The interval between test restores of the newest backup. The default is one day. Requires the feature
     /// `verified-backups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -37,13 +40,14 @@ pub struct BackupSchedule {
 }
 
 impl BackupSchedule {
-    /// Creates a schedule without encryption.
+    /// Creates a schedule that keeps the key of the present schedule, if there is one.
     pub fn new(to: &str, every_seconds: u64, keep: u32) -> Self {
         Self {
             to: to.to_owned(),
             every_seconds,
             keep,
             key_file: None,
+            no_encryption: false,
             verify_every_seconds: None,
         }
     }

@@ -23,6 +23,8 @@ backup starts immediately. A failed backup is retried shortly and is reported by
 files are checked in rotation, and the newest backup is test-restored in memory at the interval set by
 --verify-every.
 
+Without --key, the schedule keeps its present key. A new location on S3 needs a key or --no-encryption.
+
 Examples:
   coracle backup schedule s3://bucket/prod --every 1h --keep 48 --key /etc/coracle/backup.key
   coracle backup status"
@@ -37,9 +39,12 @@ pub(super) struct Schedule {
     /// The number of scheduled backups to keep [default: 7, or the current setting if it is higher]
     #[arg(long, value_name = "N", conflicts_with_all = ["now", "off"])]
     keep: Option<NonZeroU32>,
-    /// The absolute path of the encryption key file on every node
+    /// The absolute path of the encryption key file on every node [default: the schedule's present key]
     #[arg(long, value_name = "FILE", conflicts_with_all = ["now", "off"])]
     key: Option<String>,
+    /// Do not encrypt, even if the location is new and on S3, or the schedule has a key
+    #[arg(long, conflicts_with_all = ["key", "now", "off"])]
+    no_encryption: bool,
     /// The interval between test restores [default: 1d]
     #[arg(long, value_name = "DURATION", value_parser = lifetime, conflicts_with_all = ["now", "off"])]
     verify_every: Option<Duration>,
@@ -73,6 +78,7 @@ impl Schedule {
         let schedule = |keep| {
             let mut schedule = BackupSchedule::new(to, self.every.as_secs(), keep);
             schedule.key_file.clone_from(&self.key);
+            schedule.no_encryption = self.no_encryption;
             schedule.verify_every_seconds = self.verify_every.map(|interval| interval.as_secs());
             schedule
         };

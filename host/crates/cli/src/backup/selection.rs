@@ -55,7 +55,7 @@ impl LocationArgs {
         Ok(Contents::of(&repository).await?)
     }
 
-    pub(super) async fn create(&self) -> Result<Repository, Failure> {
+    pub(super) async fn create(&self, no_encryption: bool) -> Result<Repository, Failure> {
         let text = &self.location;
         if text.starts_with("s3:") && !text.starts_with("s3://") && !Path::new(text).exists() {
             return Err(
@@ -63,8 +63,11 @@ impl LocationArgs {
                     .hint("for a local directory, start the path with ./"),
             );
         }
-        let key = read_key(self.key.as_deref())?;
-        Ok(Repository::create(&self.location.parse()?, key).await?)
+        let (key, location) = (read_key(self.key.as_deref())?, self.location.parse()?);
+        Ok(match no_encryption {
+            true => Repository::create_unencrypted(&location).await?,
+            false => Repository::create(&location, key).await?,
+        })
     }
 }
 

@@ -82,6 +82,7 @@ impl Source for ClusterSource {
 pub(super) async fn run(
     global: &Global,
     place: &LocationArgs,
+    no_encryption: bool,
     part: &ScopeArgs,
     reads_all: bool,
 ) -> Result<(), Failure> {
@@ -91,7 +92,7 @@ pub(super) async fn run(
         progress: Progress::new("backing up", Unit::Bytes, None),
     };
     (remote.of.tenant, remote.of.fsm) = (part.tenant.clone(), part.fsm.clone());
-    let repository = place.create().await?;
+    let repository = place.create(no_encryption).await?;
     // Keep reporting progress while S3 is unreachable or another process holds the lock.
     let alive = async || {
         remote.progress.add(0);

@@ -100,17 +100,22 @@ pub(super) fn kill_at(store: &Store, cluster: &Cluster, line: &str, step: &Step)
 fn of_a_first_backup_and_of_a_later_one() {
     let Some(store) = Store::start() else { return };
     let cluster = with_notebooks();
-    let steps = steps_of(&store, &cluster, "backup s3://bucket/0", 2);
+    let steps = steps_of(&store, &cluster, "backup s3://bucket/0 --no-encryption", 2);
     for (number, step) in (1..).zip(steps) {
         let place = format!("s3://bucket/{number}");
-        kill_at(&store, &cluster, &format!("backup {place}"), &step);
+        kill_at(
+            &store,
+            &cluster,
+            &format!("backup {place} --no-encryption"),
+            &step,
+        );
         let mut ids = store.whole(&cluster, &place);
         store.unlock(&number.to_string());
-        ids.push(store.ok(&cluster, &format!("backup {place}"))["id"].take());
+        ids.push(store.ok(&cluster, &format!("backup {place} --no-encryption"))["id"].take());
         assert_eq!(store.whole(&cluster, &place), ids);
     }
 
-    let (place, line) = ("s3://bucket/0", "backup s3://bucket/0");
+    let (place, line) = ("s3://bucket/0", "backup s3://bucket/0 --no-encryption");
     note(&cluster, "kayak");
     for (number, step) in steps_of(&store, &cluster, line, 1).iter().enumerate() {
         let before = store.ok(&cluster, line)["id"].take();
@@ -133,7 +138,7 @@ fn of_a_prune() {
     let (place, line) = ("s3://bucket/prod", "backup prune s3://bucket/prod --keep 1");
     let back_up = |number: usize| {
         ok(&cluster, &format!("apply diary {{punt{number:b}}}"));
-        store.ok(&cluster, &format!("backup {place}"))["id"].take()
+        store.ok(&cluster, &format!("backup {place} --no-encryption"))["id"].take()
     };
     back_up(0);
     back_up(1);
@@ -176,7 +181,7 @@ fn of_a_restore_into_a_running_cluster() {
     ok(&old, &format!("tenant trust blog {signer}"));
     ok(&old, "fsm place diary --node n1");
     ok(&old, "config set snapshot.entries 5555");
-    store.ok(&old, "backup s3://bucket/prod");
+    store.ok(&old, "backup s3://bucket/prod --no-encryption");
     let (line, wanted) = ("restore s3://bucket/prod", surroundings(&old));
     assert!(!wanted.contains(&Value::Null), "{wanted:?}");
     let mut losses = Vec::new();
@@ -197,7 +202,7 @@ fn of_a_restore_into_a_running_cluster() {
 fn of_a_restore_that_replaces() {
     let Some(store) = Store::start() else { return };
     let cluster = with_notebooks();
-    store.ok(&cluster, "backup s3://bucket/prod");
+    store.ok(&cluster, "backup s3://bucket/prod --no-encryption");
     let line = "restore s3://bucket/prod --fsm diary --replace";
     // Requests to the node are in order, and the command reads the links after the restore.
     let mut is_done = false;
@@ -217,7 +222,7 @@ fn of_a_restore_that_replaces() {
 #[test]
 fn of_a_restore_as_a_new_cluster() {
     let Some(store) = Store::start() else { return };
-    store.ok(&with_notebooks(), "backup s3://bucket/prod");
+    store.ok(&with_notebooks(), "backup s3://bucket/prod --no-encryption");
     let (mut new, arguments) = vacancy();
     let line = format!("restore s3://bucket/prod {arguments}");
     let [made, draft] = ["cluster", "cluster.coracle-partial"].map(|name| new.folder().join(name));
@@ -243,8 +248,8 @@ fn a_large_backup_and_its_restore_go_on_from_where_they_were() {
     let cluster = with_values(VALUES);
     let written = |line| store.ok(&cluster, line)["written_bytes"].as_u64().unwrap();
     let (fresh, line) = (
-        written("backup s3://bucket/fresh"),
-        "backup s3://bucket/prod",
+        written("backup s3://bucket/fresh --no-encryption"),
+        "backup s3://bucket/prod --no-encryption",
     );
     kill_at(
         &store,

@@ -61,7 +61,7 @@ fn run(store: &Store, cluster: &Cluster, relay: &Relay, line: &str) {
 fn a_slow_server_an_absent_one_and_a_dead_holder_of_the_lock_are_waited_for() {
     let Some(store) = &Store::start() else { return };
     let cluster = &with_values(VALUES);
-    let backup = |to: &str| format!("backup s3://bucket/{to} --fsm kv");
+    let backup = |to: &str| format!("backup s3://bucket/{to} --no-encryption --fsm kv");
     let restore =
         |from: &str, name: &str| format!("restore s3://bucket/{from} --fsm kv --as {name}");
     let check = |from: &str| {

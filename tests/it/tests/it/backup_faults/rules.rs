@@ -8,12 +8,12 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use coracle_it::{Cluster, binary};
+use coracle_it::{Cluster, TOKEN, binary};
 
 use super::store::outcome;
 use super::{add_notebooks, note};
 use crate::backups::schedule::run_once;
-use crate::backups::{has, json, ok};
+use crate::backups::{by, has, json, ok};
 
 const PLACE: &str = "s3://bucket/prod";
 
@@ -140,7 +140,14 @@ fn a_key_that_may_not_delete_backs_up_and_archived_chunks_are_written_again() {
     cluster.start_node_by(1, bucket.introduce(&mut node));
     cluster.wait_for_leader();
     add_notebooks(&cluster);
-    let first = bucket.run(&cluster, &format!("backup {PLACE}")).unwrap();
+    // Only the first backup has to decide about encryption.
+    let undecided = bucket.run(&cluster, &format!("backup {PLACE}"));
+    has(&undecided.unwrap_err(), "needs a key");
+    let undecided = format!("backup schedule {PLACE}");
+    has(&by(&cluster, TOKEN, &undecided, 1), "needs a key");
+    let first = bucket
+        .run(&cluster, &format!("backup {PLACE} --no-encryption"))
+        .unwrap();
 
     bucket.archive_chunks();
     note(&cluster, "kayak");

@@ -66,7 +66,10 @@ fn mistakes_are_named_without_credentials_and_https_needs_its_authority() {
         ("absent", None, "s3://absent/prod"),
     ];
     let running = mistakes.map(|(bucket, variable, words)| {
-        let mut command = store.command(&cluster, &format!("backup s3://{bucket}/prod"));
+        let mut command = store.command(
+            &cluster,
+            &format!("backup s3://{bucket}/prod --no-encryption"),
+        );
         (command.envs(variable).spawn().unwrap(), words)
     });
     for (output, words) in running.map(|(child, words)| (child.wait_with_output(), words)) {
@@ -86,7 +89,7 @@ fn mistakes_are_named_without_credentials_and_https_needs_its_authority() {
         "check the name",
     );
 
-    let mut backup = store.command(&cluster, "backup s3://bucket/prod");
+    let mut backup = store.command(&cluster, "backup s3://bucket/prod --no-encryption");
     backup
         .env("AWS_ENDPOINT_URL", https)
         .env("AWS_CA_BUNDLE", store.folder().join("s3.crt"));
@@ -104,7 +107,7 @@ fn listings_are_read_to_their_last_page() {
     }
     let [(first, early), (second, late)] = ["kayak", "punt"].map(|word| {
         note(&cluster, word);
-        let id = store.ok(&cluster, "backup s3://bucket/prod")["id"].take();
+        let id = store.ok(&cluster, "backup s3://bucket/prod --no-encryption")["id"].take();
         let steps = store.relay.settle();
         assert!(steps.iter().any(|step| step.contains("continuation-token")));
         let chunks = steps

@@ -42,13 +42,12 @@ fn it_outlives_a_kill_in_the_middle_of_a_run_and_shows_no_credentials() {
     cluster.wait_for_leader();
     add_notebooks(&cluster);
     let refusal = store
-        .run(&cluster, "backup schedule s3://absent/prod")
+        .run(&cluster, "backup schedule s3://absent/prod --no-encryption")
         .unwrap_err();
     has(&refusal, "s3://absent/prod");
-    store.ok(
-        &cluster,
-        &format!("backup schedule {PLACE} --every 1h --keep 1"),
-    );
+    let schedule = format!("backup schedule {PLACE} --every 1h --keep 1");
+    has(&store.run(&cluster, &schedule).unwrap_err(), "needs a key");
+    store.ok(&cluster, &format!("{schedule} --no-encryption"));
     let mut last = status_when(&cluster, |status| !status.runs.is_empty());
 
     // Kill the node while it writes, while it publishes, and just before it prunes.

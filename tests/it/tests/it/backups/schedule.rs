@@ -137,3 +137,33 @@ fn it_runs_once_prunes_its_own_outlives_its_node_and_shows_its_failures() {
     ok(&cluster, &restore);
     assert_eq!(ok(&cluster, "query kv get boat"), "coracle");
 }
+
+#[test]
+fn setting_the_schedule_again_keeps_its_key() {
+    let cluster = Cluster::start(1);
+    let path = |name: &str| cluster.folder().join(name).display().to_string();
+    let set = |rest: &str| format!("backup schedule {}", path(rest));
+    let key_of = |line: &str| json(&cluster, line)["schedule"]["key_file"].take();
+    let key = path("key");
+    ok(&cluster, "backup key key");
+    ok(&cluster, &set(&format!("first --key {key}")));
+    for rest in ["first --every 2h", "second", "third --keep 3"] {
+        assert_eq!(key_of(&set(rest)), key, "{rest}");
+    }
+    let put =
+        |body: serde_json::Value| http(&cluster, 1, "PUT /v1/backups/schedule", &body.to_string());
+    let mut body =
+        serde_json::json!({"to": path("fourth"), "every_seconds": 99, "keep": 1, "key_file": null});
+    put(body.clone());
+    has(
+        &by(&cluster, TOKEN, "backup list fourth", 1),
+        "is encrypted",
+    );
+    (body["key_file"], body["no_encryption"]) = (key.clone().into(), true.into());
+    assert_eq!(put(body).code(), (400, "bad-request"));
+
+    ok(&cluster, "backup plain");
+    has(&by(&cluster, TOKEN, &set("plain"), 1), "--no-encryption");
+    assert_eq!(key_of("backup status"), key);
+    assert!(key_of(&set("plain --no-encryption")).is_null());
+}

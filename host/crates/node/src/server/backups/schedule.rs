@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_backup::{Key, Location, Repository};
-use coracle_client::{BackupRun, BackupSchedule, BackupStatus, Code, Expected};
+use coracle_client::{BackupRun, BackupSchedule, BackupStatus, Code, Expected, exact_code};
 use coracle_driver::directory::{
     self, BackupStep, DirectoryCommand, DirectoryState, Refusal, ScheduleSetting, Verification,
 };
@@ -38,6 +38,11 @@ pub(super) enum OpenError {
          choose a directory outside /tmp, /var/tmp and /dev/shm"
     )]
     Temporary(Location),
+    #[error(
+        "{0} is not encrypted, but the schedule has a key: choose another location, or drop the key with \
+         --no-encryption"
+    )]
+    WouldDropKey(Location),
     #[error("the key or the location was not read: {0}")]
     Task(#[from] JoinError),
 }
@@ -64,10 +69,23 @@ impl Schedules {
         wanted: BackupSchedule,
         deadline: Instant,
     ) -> Result<BackupStatus, ApiError> {
-        let verify_every = wanted.verify_every_seconds;
-        let schedule = self.prepare(wanted, deadline).await?;
-        self.record(unconditional(Some(schedule), verify_every), deadline)
-            .await
+        if wanted.key_file.is_some() || wanted.no_encryption {
+            let verify_every = wanted.verify_every_seconds;
+            let schedule = self.prepare(wanted, None, deadline).await?;
+            let step = unconditional(Some(schedule), verify_every);
+            return self.record(step, deadline).await;
+        }
+        // The schedule keeps its key, so the change must not overwrite a key that another request sets meanwhile.
+        loop {
+            self.router.catch_up(deadline).await?;
+            let before = self.cluster.directory();
+            match self.replace(Some(wanted.clone()), &before, deadline).await {
+                Err(error)
+                    if error.problem().exact_code() == exact_code::SETTING_CHANGED
+                        && Instant::now() < deadline => {}
+                replaced => return replaced,
+            }
+        }
     }
 
     /// Sets or ends the schedule, unless it differs from `expected`. With the feature `contention`, the directory
@@ -78,21 +96,32 @@ impl Schedules {
         expected: Expected,
         deadline: Instant,
     ) -> Result<BackupStatus, ApiError> {
-        let changed = || Failure::from(FailureKind::Directory(Refusal::SettingChanged));
         self.router.catch_up(deadline).await?;
         let before = self.cluster.directory();
         if Expected::backup_schedule(&self.status_of(&before)) != expected {
-            return Err(changed().into());
+            return Err(changed());
         }
+        self.replace(wanted, &before, deadline).await
+    }
+
+    /// Sets or ends the schedule, unless it has changed since `before`.
+    async fn replace(
+        &self,
+        wanted: Option<BackupSchedule>,
+        before: &DirectoryState,
+        deadline: Instant,
+    ) -> Result<BackupStatus, ApiError> {
+        let present = before.backups.as_ref();
+        let present_key = present.and_then(|backups| backups.schedule.key_file.clone());
         let verify_every_seconds = wanted
             .as_ref()
             .and_then(|wanted| wanted.verify_every_seconds);
         let schedule = match wanted {
-            Some(wanted) => Some(self.prepare(wanted, deadline).await?),
-            None if before.backups.is_none() => return Ok(self.status_of(&before)),
+            Some(wanted) => Some(self.prepare(wanted, present_key, deadline).await?),
+            None if before.backups.is_none() => return Ok(self.status_of(before)),
             None => None,
         };
-        let expected = Box::new(ScheduleSetting::of(&before));
+        let expected = Box::new(ScheduleSetting::of(before));
         let step = if self.router.uses(Feature::Contention, deadline).await? {
             BackupStep::SetIf {
                 expected,
@@ -102,22 +131,37 @@ impl Schedules {
         } else if ScheduleSetting::of(&self.cluster.directory()) == *expected {
             unconditional(schedule, verify_every_seconds)
         } else {
-            return Err(changed().into());
+            return Err(changed());
         };
         self.record(step, deadline).await
     }
 
-    /// Checks that this node can use the schedule, and enables the features that it needs.
+    /// Checks that this node can use the schedule, and enables the features that it needs. The schedule gets
+    /// `present_key` unless it names a key or refuses encryption.
     async fn prepare(
         &self,
         wanted: BackupSchedule,
+        present_key: Option<String>,
         deadline: Instant,
     ) -> Result<directory::BackupSchedule, ApiError> {
         let has_verify_interval = wanted.verify_every_seconds.is_some();
-        let schedule = validate_schedule(wanted)?;
+        let no_encryption = wanted.no_encryption;
+        let mut schedule = validate_schedule(wanted)?;
+        let keeps_key = schedule.key_file.is_none() && !no_encryption;
+        if keeps_key {
+            schedule.key_file = present_key;
+        }
         let node = self.cluster.node;
-        open(&schedule)
+        open(&schedule, no_encryption)
             .await
+            .map_err(|reason| match reason {
+                OpenError::Repository(coracle_backup::Error::NotEncrypted(location))
+                    if keeps_key =>
+                {
+                    OpenError::WouldDropKey(location)
+                }
+                reason => reason,
+            })
             .map_err(|reason| bad_request(format!("on {node}: {reason}")))?;
         self.features
             .use_feature_soon(Feature::Backups, deadline)
@@ -187,6 +231,10 @@ impl Schedules {
     }
 }
 
+fn changed() -> ApiError {
+    Failure::from(FailureKind::Directory(Refusal::SettingChanged)).into()
+}
+
 fn unconditional(
     schedule: Option<directory::BackupSchedule>,
     verify_every: Option<u64>,
@@ -216,6 +264,10 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
         let message = format!(
             "{location} is a relative path: specify the absolute path of a directory on the nodes"
         );
+        return Err(bad_request(message));
+    }
+    if wanted.no_encryption && wanted.key_file.is_some() {
+        let message = "`key_file` and `no_encryption` contradict each other: specify only one";
         return Err(bad_request(message));
     }
     // The error leaves the value out, since that may be the key itself.
@@ -250,14 +302,20 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
 }
 
 /// Opens the schedule's repository with this node's key and credentials, creating it if necessary.
-async fn open(schedule: &directory::BackupSchedule) -> Result<Repository, OpenError> {
+async fn open(
+    schedule: &directory::BackupSchedule,
+    no_encryption: bool,
+) -> Result<Repository, OpenError> {
     let (location, key) = location_and_key(schedule).await?;
     if let Location::Folder(path) = location.clone()
         && spawn_blocking(move || coracle_os::is_ephemeral(&path)).await?
     {
         return Err(OpenError::Temporary(location));
     }
-    Ok(Repository::create(&location, key).await?)
+    Ok(match no_encryption {
+        true => Repository::create_unencrypted(&location).await?,
+        false => Repository::create(&location, key).await?,
+    })
 }
 
 /// Opens an existing repository. A directory that is not mounted on this node must not be initialized as a new
