@@ -382,6 +382,7 @@
  * @property {string} [tenant]
  * @property {string} [fsm]
  * @property {number} [expires]
+ * @property {boolean} [fsm_removed]
  */
 
 /**

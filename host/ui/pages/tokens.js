@@ -41,7 +41,8 @@ export function tokensPage(signal) {
 }
 
 /** @param {Token} token */
-function expiry({ expires }) {
+function expiry({ expires, fsm_removed }) {
+  if (fsm_removed) return badge("ended with its fsm", "bad");
   if (!expires) return "never";
   return [expires * 1000 <= Date.now() && [badge("expired", "bad"), " "], relative(expires * 1000)];
 }

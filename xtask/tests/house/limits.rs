@@ -58,6 +58,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("tenants", "MAX_TENANTS"),
         ("access tokens", "MAX_ACCESS_TOKENS"),
         ("tokens made", "MAX_CHILD_TOKENS"),
+        ("removals and replacements of an fsm", "MAX_TOKEN_ORIGINS"),
         ("audit records", "MAX_AUDIT_RECORDS"),
         ("entries that a leader keeps", "max_catch_up_entries"),
         ("bytes of those entries", "max_catch_up_bytes"),

@@ -58,6 +58,8 @@ roles listed before it:
   deploy   create, upgrade, restore and remove fsms
   admin    everything, including nodes and their settings
 
+A token for one fsm ends when that fsm is removed, and is valid again if the fsm is restored.
+
 Example:
   coracle token create access alice --role write --fsm kv --ttl 30d
   CORACLE_TOKEN=cra1... coracle apply kv put boat coracle")]
@@ -214,6 +216,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
             .word(&format!("/tokens/{at}/role"))
             .unwrap_or_default()
     };
+    let has_ended = |at: usize| access.json()["tokens"][at]["fsm_removed"] == true;
     let tokens = match client.tickets().await {
         // Only admins may list join tickets.
         Err(error) if error.code() == Some(Code::Forbidden) => Vec::new(),
@@ -223,6 +226,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
         let exact = access.tokens.iter().enumerate().map(|(at, token)| {
             let mut token = serde_json::json!(token);
             token["role"] = role(at).into();
+            token["fsm_removed"] = has_ended(at).into();
             token
         });
         let access = exact.collect();
@@ -236,7 +240,10 @@ async fn list(global: &Global) -> Result<(), Failure> {
             token.id.clone(),
             token.principal.clone(),
             may,
-            ends(token.expires),
+            match has_ended(at) {
+                true => "ended with its fsm".to_owned(),
+                false => ends(token.expires),
+            },
         ]
     });
     let tickets = tokens.iter().map(|token| {

@@ -11,6 +11,7 @@ use std::fmt;
 use coracle_contract::Digest;
 use serde::{Deserialize, Serialize};
 
+use super::fsm_tokens::FsmTokens;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState, check_fsm_name, check_name};
 use super::tenant::tenant_of;
@@ -77,7 +78,7 @@ impl Role {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Scope {
     Cluster,
-    /// One fsm, also before it is created and after it is removed.
+    /// One fsm, which may be created later. The token ends when that fsm is removed.
     Fsm(String),
     /// All fsms and other resources of a tenant.
     Tenant(String),
@@ -177,12 +178,14 @@ impl AccessToken {
 /// Creates and revokes access tokens.
 pub(super) struct TokenRegistry<'a> {
     access: &'a mut AccessTokens,
+    fsm_tokens: &'a mut FsmTokens,
 }
 
 impl<'a> TokenRegistry<'a> {
     pub(super) fn new(state: &'a mut DirectoryState) -> Self {
         Self {
             access: &mut state.access,
+            fsm_tokens: &mut state.fsm_tokens,
         }
     }
 
@@ -210,6 +213,7 @@ impl<'a> TokenRegistry<'a> {
             .access
             .get(&by)
             .filter(|creator| !creator.has_ended(time));
+        let creator = creator.filter(|_| !self.fsm_tokens.is_ended(&by));
         let creator = creator.ok_or(Refusal::UnknownAccess)?;
         if creator.parent.is_some() || !token.is_within(creator) {
             return Err(Refusal::MoreAccess);
@@ -219,7 +223,10 @@ impl<'a> TokenRegistry<'a> {
             token.parent = Some(by);
             token.principal = format!("{}/{}", creator.principal, token.principal);
         }
-        if let Some(known) = self.access.get(&digest) {
+        // The key of a certificate that has ended with its fsm may be granted access again.
+        if let Some(known) = self.access.get(&digest)
+            && !self.fsm_tokens.is_ended(&digest)
+        {
             let same = *known == token;
             return same.then(Vec::new).ok_or(Refusal::TokenExists);
         }
@@ -227,6 +234,11 @@ impl<'a> TokenRegistry<'a> {
         self.access
             .retain(|_, child| child.parent != Some(by) || !child.has_ended(time));
         let is_child = |child: &&AccessToken| child.parent == Some(by);
+        // The tokens of removed fsms wait for a restore only as long as there is room for them.
+        if self.access.values().filter(is_child).count() == MAX_CHILD_TOKENS {
+            self.access
+                .retain(|id, child| child.parent != Some(by) || !self.fsm_tokens.is_ended(id));
+        }
         if self.access.values().filter(is_child).count() >= MAX_CHILD_TOKENS {
             return Err(Refusal::TooManyAccess);
         }
@@ -235,7 +247,7 @@ impl<'a> TokenRegistry<'a> {
             let unexpired = self
                 .access
                 .iter()
-                .filter(|(_, known)| !known.has_ended(time));
+                .filter(|(id, known)| !known.has_ended(time) && !self.fsm_tokens.is_ended(id));
             let unexpired: AccessTokens =
                 unexpired.map(|(id, known)| (*id, known.clone())).collect();
             if unexpired.len() >= MAX_ACCESS_TOKENS {
@@ -244,6 +256,7 @@ impl<'a> TokenRegistry<'a> {
             *self.access = unexpired;
         }
         self.access.insert(digest, token);
+        self.fsm_tokens.forget(&digest);
         debug_assert!(
             self.access.len() <= MAX_ACCESS_TOKENS,
             "a new token must fit within the limit"

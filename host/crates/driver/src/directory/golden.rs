@@ -455,6 +455,7 @@ fn state() -> DirectoryState {
         operations: operations::Operations::default(),
         ownership: ownership::Ownership::default(),
         recoveries: recoveries::Recoveries::default(),
+        fsm_tokens: fsm_tokens::FsmTokens::default(),
     }
 }
 

@@ -92,10 +92,17 @@ impl<'a> FsmLifecycle<'a> {
             .fsm(&name)
             .ok_or(Refusal::UnknownFsm { name })?
             .group;
-        self.retire_group(group);
+        self.remove_group(group);
         Ok(Vec::new())
     }
 
+    /// Retires a group and ends the tokens of its fsm.
+    pub(super) fn remove_group(&mut self, group: GroupId) {
+        self.state.end_tokens_of(group);
+        self.retire_group(group);
+    }
+
+    /// Retires a group that has never had a state, or whose fsm continues in another group.
     pub(super) fn retire_group(&mut self, group: GroupId) {
         if let Some(fsm) = self.state.fsms.of_mut(group) {
             fsm.retiring = true;

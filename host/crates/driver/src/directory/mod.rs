@@ -11,6 +11,7 @@ mod backups;
 mod command;
 mod compare_and_set;
 mod fsm;
+mod fsm_tokens;
 mod fsms;
 mod history;
 mod hook;
@@ -50,6 +51,7 @@ pub use backups::{
 };
 pub use command::DirectoryCommand;
 pub use fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
+pub use fsm_tokens::{MAX_TOKEN_ORIGINS, Origin};
 pub use fsms::Fsms;
 pub use history::{
     Author, Dropped, Histories, History, HistoryStep, Kept, MAX_REVISIONS, Probation, ProbationEnd,
@@ -90,6 +92,8 @@ pub use AuditedOperation as Deed;
 #[deprecated(note = "renamed to `MAX_AUDIT_RECORDS`")]
 pub use MAX_AUDIT_RECORDS as MAX_DEEDS;
 
+#[cfg(test)]
+mod fsm_token_tests;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]

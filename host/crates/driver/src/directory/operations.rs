@@ -142,7 +142,7 @@ impl Operations {
             .map(|link| (link.from.as_str(), link.link.as_str(), link.queue_bytes))
     }
 
-    fn undecided(&self, id: OperationId) -> Option<Operation> {
+    pub(super) fn undecided(&self, id: OperationId) -> Option<Operation> {
         self.get_active(id)
             .filter(|operation| operation.phase == OperationPhase::Preparing)
             .cloned()

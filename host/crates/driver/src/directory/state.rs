@@ -14,6 +14,7 @@ use super::authority::Authorities;
 use super::backups::{BackupRecorder, Backups};
 use super::command::DirectoryCommand;
 use super::fsm::{Fsm, Wanted};
+use super::fsm_tokens::FsmTokens;
 use super::fsms::Fsms;
 use super::history::Histories;
 use super::lifecycle::FsmLifecycle;
@@ -94,6 +95,8 @@ pub struct DirectoryState {
     /// The ids of tenants, and the storage that fsms use beyond their routes and limits.
     pub(super) ownership: Ownership,
     pub(super) recoveries: Recoveries,
+    /// Which tokens have ended with their fsm.
+    pub(super) fsm_tokens: FsmTokens,
 }
 
 impl DirectoryState {
@@ -168,6 +171,7 @@ impl DirectoryState {
             operations: self.operations.is_used(),
             ownership: self.ownership.is_used(),
             recoveries: self.recoveries.is_used(),
+            fsm_tokens: self.fsm_tokens.is_used(),
         };
         versions::pack(&present, in_use)
     }
@@ -195,6 +199,7 @@ impl DirectoryState {
         self.operations.check_locks(&self.fsms, &command)?;
         StorageChecker::new(self).check_command(&command)?;
         let reply = self.dispatch(index, time, command)?;
+        self.prune_token_records();
         self.links.forget_secrets(time);
         Ok(reply)
     }
@@ -317,6 +322,9 @@ impl DirectoryState {
             }
             if name == Feature::Operations.name() {
                 TenantRegistry::new(self).assign_ids((index, time));
+            }
+            if name == Feature::Version5.name() {
+                self.adopt_tokens();
             }
             self.features.insert(name);
         }

@@ -8,11 +8,11 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const CURRENT_VERSION: u8 = 15;
+const CURRENT_VERSION: u8 = 16;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
-const ADDED: [(u8, usize); 14] = [
+const ADDED: [(u8, usize); 15] = [
     (2, 7),  // `access` to `trail`
     (3, 2),  // `authorities`
     (4, 1),  // `limits`
@@ -27,6 +27,7 @@ const ADDED: [(u8, usize); 14] = [
     (13, 5), // `operations`
     (14, 2), // `ownership`
     (15, 2), // `recoveries`
+    (16, 2), // `fsm_tokens`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -44,11 +45,15 @@ pub(super) struct InUse {
     pub(super) operations: bool,
     pub(super) ownership: bool,
     pub(super) recoveries: bool,
+    pub(super) fsm_tokens: bool,
 }
 
 /// Converts the current encoding to the oldest lossless version, which older nodes can read and would write too.
 pub(super) fn pack(current: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
+        InUse {
+            fsm_tokens: true, ..
+        } => 16,
         InUse {
             recoveries: true, ..
         } => 15,

@@ -10,7 +10,7 @@ use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
 use super::{Obstacle, OperationId};
-use crate::directory::{Author, NewFsm, Placement};
+use crate::directory::{Author, NewFsm, Origin, Placement};
 
 /// A change to the directory's operations. Each step may arrive late or twice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +35,20 @@ pub enum OperationStep {
     Retire { group: GroupId },
     /// Reserves all ids up to this one, because recovered fsms may remember more than the directory.
     SkipIds { through: OperationId },
+    /// Like `Begin`, for a restore that may bring back removed fsms. Their tokens are valid again once it commits.
+    /// Requires version 0.5.
+    BeginRestore {
+        new: NewOperation,
+        /// The origins of the saved states, by the name of the target.
+        origins: BTreeMap<String, Origin>,
+    },
+    /// Like `Retire`, but the tokens for the fsm stay valid, because nobody has asked for its removal. Requires version
+    /// 0.5.
+    Withdraw {
+        group: GroupId,
+        /// Whether a new group takes the place of this one, which is lost. Otherwise the fsm has failed to start.
+        is_replaced: bool,
+    },
 }
 
 /// A request for an operation.

@@ -104,6 +104,9 @@ pub struct ListedAccess {
     /// The actual role, if older clients do not know it (`monitor`). In that case, `role` is `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_role: Option<&'static str>,
+    /// Whether the token has ended because its fsm was removed. A restore of that fsm makes the token valid again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fsm_removed: bool,
 }
 
 /// Manages access tokens and the audit trail.

@@ -10,8 +10,8 @@ use coracle_client::check_fsm_name;
 use coracle_contract::Digest;
 use coracle_driver::directory::{
     AccessToken, DirectoryCommand as C, DirectoryState, Founder, Lineage, LinkStep, LinkTarget,
-    MAX_ACCESS_TOKENS, NewFsm, NewLink, OwnershipStep, Placement, PlacementStep, Plugin, Quota,
-    Quotas, Role, Signer,
+    MAX_ACCESS_TOKENS, NewFsm, NewLink, Origin, OwnershipStep, Placement, PlacementStep, Plugin,
+    Quota, Quotas, Role, Signer,
 };
 use coracle_driver::features::Feature;
 use coracle_driver::placement::Placer;
@@ -102,7 +102,21 @@ impl<'a> Founding<'a> {
                 .ok_or_else(|| saved.unusable(format!("token {digest} is malformed")))?;
             new.state.access.insert(Digest(digest.0), token);
         }
+        new.bind_tokens();
         Ok(new)
+    }
+
+    /// Ties the tokens to the saved fsms, as the adoption of version 0.5 and later restores would have done.
+    fn bind_tokens(&mut self) {
+        let (saved, inventory) = (self.saved, &self.saved.inventory);
+        if !inventory.features.contains(Feature::Version5.name()) {
+            self.state
+                .end_tokens_without_fsm(|name| inventory.fsms.contains_key(name));
+        }
+        for (name, fsm) in &saved.fsms {
+            let origin = Origin::new(&inventory.cluster, fsm.header.group);
+            self.state.add_token_origin(name, origin);
+        }
     }
 
     fn apply(&mut self, command: C) -> Result<(), BackupError> {

@@ -108,10 +108,13 @@ pub(super) fn removals(
     }
     commands.extend(super::links::fences(state, links));
     for group in lost.keys() {
-        commands.push(DirectoryCommand::Operation(OperationStep::Retire {
-            group: *group,
-        }));
-        commands.push(DirectoryCommand::DropFsm { group: *group });
+        let (group, is_replaced) = (*group, true);
+        let retire = match state.uses(Feature::Version5) {
+            true => OperationStep::Withdraw { group, is_replaced },
+            false => OperationStep::Retire { group },
+        };
+        commands.push(DirectoryCommand::Operation(retire));
+        commands.push(DirectoryCommand::DropFsm { group });
     }
     let kept = state
         .fsms

@@ -84,7 +84,16 @@ impl Operations {
         new: NewOperation,
         deadline: Instant,
     ) -> Result<OperationId, Failure> {
-        let command = DirectoryCommand::Operation(OperationStep::Begin(new));
+        self.begin_with(OperationStep::Begin(new), deadline).await
+    }
+
+    /// Like [`begin`](Self::begin), for any step that begins an operation.
+    pub(crate) async fn begin_with(
+        &self,
+        step: OperationStep,
+        deadline: Instant,
+    ) -> Result<OperationId, Failure> {
+        let command = DirectoryCommand::Operation(step);
         let last_try = halfway(deadline).min(Instant::now() + MAX_LOCK_WAIT);
         let is_busy = |failure: &Failure| {
             (failure.code(), failure.outcome()) == (Code::Busy, Outcome::NotApplied)

@@ -95,6 +95,7 @@ impl<'a> HaltedReplacer<'a> {
             let (temporary, mut new) = self.state.fsms.copy_of(group)?;
             // Copy the placement again, because it can change while the fsm is locked.
             new.placement.clone_from(&old.placement);
+            self.state.keep_tokens_of(halted);
             self.state.fsms.remove(&temporary);
             self.state.fsms.insert(name, new);
             self.state.fsms.insert(temporary, old);

@@ -70,6 +70,7 @@ impl<'a> Restorer<'a> {
         operation: &Operation,
     ) -> Result<(), Refusal> {
         HaltedReplacer::new(self.state).replace_halted(operation)?;
+        self.state.revive_tokens(operation.id);
         for (link, _) in routes_of(operation) {
             Linker::new(self.state).set_link(index, time, link)?;
         }

@@ -37,6 +37,11 @@ impl<'a> Coordinator<'a> {
                 let id = self.atomically(|coordinator| coordinator.begin(now, new))?;
                 return Ok(id.to_le_bytes().to_vec());
             }
+            OperationStep::BeginRestore { new, origins } => {
+                let id = self.atomically(|coordinator| coordinator.begin(now, new))?;
+                self.state.fsm_tokens.begin_restore(id, origins);
+                return Ok(id.to_le_bytes().to_vec());
+            }
             OperationStep::Create { id, fsm } => self.create_member(now.0, id, &fsm)?,
             OperationStep::Report { id, group, report } => self.on_report(now, id, group, report),
             OperationStep::Cancel { id } => self.cancel(id)?,
@@ -58,6 +63,13 @@ impl<'a> Coordinator<'a> {
             OperationStep::Abandon { group } => self.abandon_member(now, group),
             OperationStep::Retire { group } => {
                 self.abandon_member(now, group);
+                FsmLifecycle::new(self.state).remove_group(group);
+            }
+            OperationStep::Withdraw { group, is_replaced } => {
+                self.abandon_member(now, group);
+                if is_replaced {
+                    self.state.keep_tokens_of(group);
+                }
                 FsmLifecycle::new(self.state).retire_group(group);
             }
             OperationStep::SkipIds { through } => {
@@ -159,6 +171,10 @@ impl<'a> Coordinator<'a> {
             } => self.state.links.remove(sender, link),
             OperationKind::Remove { group, .. } | OperationKind::CancelRestore { group } => {
                 self.state.operations.locks.remove(&group);
+                match operation.kind {
+                    OperationKind::Remove { .. } => self.state.end_tokens_of(group),
+                    _ => self.state.end_inherited_tokens_of(group),
+                }
                 FsmLifecycle::new(self.state).retire_group(group);
                 operation.set_state(group, MemberState::Done(0));
             }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Digest;
-use coracle_driver::directory::{Placement, Quota, Refusal, tenant_of};
+use coracle_driver::directory::{Origin, Placement, Quota, Refusal, tenant_of};
 use coracle_driver::features::Feature;
-use coracle_driver::fsm::{SnapshotHeader, read_links};
+use coracle_driver::fsm::{SnapshotHeader, read_label, read_links};
 use coracle_driver::links::LinkView;
 use coracle_driver::payload::Attachment;
 use coracle_driver::{SnapshotError, SnapshotStore as _};
@@ -249,6 +249,17 @@ impl ArtifactStore {
             .iter()
             .flat_map(|bytes| SnapshotHeader::decode(bytes));
         Ok(headers.collect())
+    }
+
+    /// Returns the origin of a local image that `group` has saved. Files of early releases do not name their cluster,
+    /// and count as files of this cluster.
+    pub(crate) async fn origin_of(&self, image: Digest, group: GroupId) -> Result<Origin, Failure> {
+        let files = self.files.clone();
+        let label = blocking(move || read_label(files.open_image(&image)?.as_mut()));
+        Ok(match label.await.map_err(internal)? {
+            Some(label) => Origin::new(&label.cluster, group),
+            None => Origin::new(&self.cluster.directory().members.cluster, group),
+        })
     }
 
     /// Returns the links in a local image. Malformed links give `None`, because every worker refuses such a file.

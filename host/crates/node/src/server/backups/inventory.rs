@@ -335,7 +335,9 @@ fn tenants(
 }
 
 fn tokens(directory: &DirectoryState) -> BTreeMap<Hash, TokenRecord> {
-    let records = directory.access.iter().map(|(digest, token)| {
+    let valid = directory.access.iter();
+    let valid = valid.filter(|(digest, _)| !directory.has_token_ended(digest));
+    let records = valid.map(|(digest, token)| {
         let record = TokenRecord {
             principal: token.principal.clone(),
             role: token.role.word().to_owned(),

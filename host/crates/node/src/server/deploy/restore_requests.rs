@@ -14,7 +14,8 @@ use coracle_contract::Digest;
 use coracle_driver::directory::{Role, Scope, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::operations::{
-    NewOperation, OperationId, OperationKind, RestoreLink, RestoreState, RestoreTarget,
+    NewOperation, OperationId, OperationKind, OperationStep, RestoreLink, RestoreState,
+    RestoreTarget,
 };
 use coracle_proto::{GroupId, Index};
 use futures_util::future::BoxFuture;
@@ -209,7 +210,7 @@ impl RestoreRequests {
             true => BTreeMap::new(),
             false => self.health.halted_fsms(replaced, deadline).await,
         };
-        let mut space = RequiredSpace::default();
+        let (mut space, mut origins) = (RequiredSpace::default(), BTreeMap::new());
         for wanted in request.fsms {
             let target = match &wanted.create {
                 Some(create) => {
@@ -225,6 +226,10 @@ impl RestoreRequests {
                 .image_here(image, &self.cluster.nodes.serving())
                 .await?;
             bytes = bytes.saturating_add(file.bytes);
+            if self.cluster.directory().has_ended_tokens(&wanted.fsm) {
+                let origin = self.artifacts.origin_of(image, file.group).await?;
+                origins.insert(wanted.fsm.clone(), origin);
+            }
             space.add(&self.cluster.directory(), &target, file.bytes);
             let (ordered, unordered): (Vec<_>, Vec<_>) =
                 wanted.hooks.into_iter().partition(|(_, hook)| hook.ordered);
@@ -274,7 +279,11 @@ impl RestoreRequests {
             timeout_seconds: whole_seconds(PREPARE_TIMEOUT + time_for_bytes(bytes)),
             kind: OperationKind::Restore { states, links },
         };
-        Ok(self.operations.begin(new, deadline).await?)
+        let step = match origins.is_empty() {
+            true => OperationStep::Begin(new),
+            false => OperationStep::BeginRestore { new, origins },
+        };
+        Ok(self.operations.begin_with(step, deadline).await?)
     }
 
     /// Returns the group of an existing fsm, unless the client expects another group.

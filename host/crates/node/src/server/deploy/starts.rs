@@ -8,6 +8,7 @@ use coracle_client::Code;
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
+use coracle_driver::operations::OperationStep;
 use coracle_proto::{GroupId, NodeId};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -176,9 +177,13 @@ impl StartMonitor {
     async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let name = || Some(self.cluster.directory().fsm_of(group)?.0.to_owned());
         if let Some(name) = name() {
-            self.replicas
-                .directory_here(&DirectoryCommand::RetireFsm { name }, deadline)
-                .await?;
+            // A token that was created for this fsm in advance must still work for the retry.
+            let is_replaced = false;
+            let retire = match self.cluster.directory().uses(Feature::Version5) {
+                true => DirectoryCommand::Operation(OperationStep::Withdraw { group, is_replaced }),
+                false => DirectoryCommand::RetireFsm { name },
+            };
+            self.replicas.directory_here(&retire, deadline).await?;
         }
         self.cluster
             .changes

@@ -84,5 +84,7 @@ fn replay(log: &Reader, mut index: Index, mut directory: DirectoryState) -> (Ind
             }
         }
     }
-    (last_command, directory.access)
+    let mut tokens = std::mem::take(&mut directory.access);
+    tokens.retain(|token, _| !directory.has_token_ended(token));
+    (last_command, tokens)
 }

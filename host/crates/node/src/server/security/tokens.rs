@@ -93,6 +93,10 @@ impl Tokens {
         let access = access.ok_or_else(|| {
             let id = access::id(&token);
             match self.cluster.contact.is_recent() {
+                true if self.cluster.directory().has_token_ended(&token) => unauthorized(&format!(
+                    "the access token {id} ended when its fsm was removed"
+                ))
+                .with_hint("restore that fsm, or create a new token with `coracle token create access`"),
                 true => unauthorized(&format!(
                     "the access token {id} is unknown to this node, or was revoked"
                 )),
@@ -189,7 +193,10 @@ impl Tokens {
         deadline: Instant,
     ) -> Result<AccessList, ApiError> {
         let tokens = self.revocable(&caller, deadline).await?;
-        let tokens = tokens.iter().map(|(digest, token)| info(digest, token));
+        let directory = self.cluster.directory();
+        let tokens = tokens
+            .iter()
+            .map(|(digest, token)| info(digest, token, directory.has_token_ended(digest)));
         Ok(AccessList {
             tokens: tokens.collect(),
         })
@@ -241,7 +248,13 @@ impl Tokens {
     }
 
     async fn find(&self, token: Digest, deadline: Instant) -> Option<AccessToken> {
-        let access = || self.cluster.directory().access.get(&token).cloned();
+        let access = || {
+            let directory = self.cluster.directory();
+            let found = directory.access.get(&token);
+            found
+                .filter(|_| !directory.has_token_ended(&token))
+                .cloned()
+        };
         // A new cluster registers its first token only once it has a leader.
         let first = self.settings.file.access.admin.map(|admin| Digest(admin.0));
         if first == Some(token) && self.cluster.directory().access.is_empty() {
@@ -297,7 +310,7 @@ fn scope(fsm: Option<String>, tenant: Option<String>) -> Result<Scope, ApiError>
     }
 }
 
-fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
+fn info(digest: &Digest, token: &AccessToken, fsm_removed: bool) -> ListedAccess {
     let (fsm, tenant) = match token.scope.clone() {
         Scope::Cluster => (None, None),
         Scope::Fsm(name) => (Some(name), None),
@@ -317,7 +330,11 @@ fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
         expires: token.expires.map(|expires| expires / NANOS_PER_SECOND),
     };
     let exact_role = Some(token.role.word()).filter(|word| *word != info.role.word());
-    ListedAccess { info, exact_role }
+    ListedAccess {
+        info,
+        exact_role,
+        fsm_removed,
+    }
 }
 
 /// Converts an API role to a directory role.
