@@ -169,5 +169,5 @@ func parseURL(text string) *url.URL {
 
 func isLoopback(text string) bool {
 	host := parseURL(text).Hostname()
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }

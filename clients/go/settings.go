@@ -55,7 +55,8 @@ func findSettings(given Options) (found settings, err error) {
 	if found.timeout = cmp.Or(given.Timeout, defaultTimeout); found.timeout < 0 {
 		return found, settingsError("invalid timeout %v: expected a positive duration", given.Timeout)
 	}
-	token := trimmed(cmp.Or(given.Token, variable("CORACLE_TOKEN"), saved.Token))
+	givenToken := cmp.Or(given.Token, variable("CORACLE_TOKEN"))
+	token := trimmed(cmp.Or(givenToken, saved.Token))
 	found.token = func() string { return token }
 	if strings.ContainsFunc(token, func(r rune) bool { return r < '!' || r > '~' }) {
 		return found, settingsError("the token contains invalid characters; copy it again")
@@ -79,11 +80,34 @@ func findSettings(given Options) (found settings, err error) {
 		case strings.HasPrefix(url, "https:") && found.roots == nil:
 			return found, settingsError("%s cannot be trusted without the certificate of its cluster; "+
 				"set CORACLE_CA to ca.crt", url)
+		case token != "" && strings.HasPrefix(url, "http:") && !isLoopback(url):
+			return found, settingsError("a token is never sent to %s, because plain HTTP to another machine is not "+
+				"encrypted; use https:// and the cluster's ca.crt", url)
+		case token != "" && givenToken == "" && !hasAddress(saved.Endpoints, url):
+			return found, settingsError("%s is not a known address of the context %s, so its token is not sent there; "+
+				"pass a token, set CORACLE_TOKEN, or use another context", url, saved.Context)
 		case !slices.Contains(found.endpoints, url):
 			found.endpoints = append(found.endpoints, url)
 		}
 	}
 	return found, nil
+}
+
+// hasAddress reports whether one of the endpoints has the host and port of url. The scheme does not matter, because a
+// node serves HTTP and HTTPS on one port.
+func hasAddress(endpoints []string, url string) bool {
+	address := func(endpoint string) [2]string {
+		parsed := parseURL(strings.TrimSpace(endpoint))
+		host, usualPort := strings.ToLower(parsed.Hostname()), "80"
+		if host == "localhost" {
+			host = "127.0.0.1"
+		}
+		if parsed.Scheme == "https" {
+			usualPort = "443"
+		}
+		return [2]string{host, cmp.Or(parsed.Port(), usualPort)}
+	}
+	return slices.ContainsFunc(endpoints, func(endpoint string) bool { return address(endpoint) == address(url) })
 }
 
 func readRoots(ca string) (*x509.CertPool, error) {
@@ -134,6 +158,7 @@ func findContext(name string) (saved Options, err error) {
 	}
 	field := func(key string) []string { return known["contexts\n"+name+"\n"+key] }
 	saved = Options{Endpoints: field("endpoints"), Token: cmp.Or(field("token")...), CA: cmp.Or(field("authority")...)}
+	saved.Context = name
 	if len(saved.Endpoints) == 0 {
 		return saved, settingsError("there is no context %s with endpoints; see `coracle context list`", name)
 	}

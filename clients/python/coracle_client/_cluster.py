@@ -5,7 +5,6 @@ blocking client and the asyncio client run the same flows.
 """
 
 import contextlib
-import ipaddress
 import json
 import time
 from collections.abc import Callable, Generator, Mapping
@@ -14,7 +13,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote, urlsplit
 
 from ._background import start
-from ._context import Settings, is_endpoint
+from ._context import Settings, is_endpoint, is_loopback
 from ._errors import CLOSED, REPEAT, BadCall, CoracleError, Problem
 from ._leaders import Leaders
 
@@ -287,11 +286,11 @@ class Cluster:
         own = members[listed["view"]]["http"] if listed["view"] in members else self._nodes[listed["view"]]
         # Trust loopback addresses only if the node is local. Otherwise, an unrelated local process could receive the
         # token.
-        is_here = _is_loopback(asked) and urlsplit(asked).port == urlsplit(own).port
+        is_here = is_loopback(asked) and urlsplit(asked).port == urlsplit(own).port
         nodes = {}
         for node, member in members.items():
             url = member["http"]
-            is_local = is_here and _is_loopback(url) and _is_loopback("//" + member["quic"])
+            is_local = is_here and is_loopback(url) and is_loopback("//" + member["quic"])
             if is_endpoint(url) and (self.settings.authority if url.startswith("https:") else is_local):
                 # The port serves both HTTP and HTTPS, so a client that uses TLS continues to do so.
                 nodes[node] = url.replace("http://", "https://") if asked.startswith("https:") else url
@@ -328,11 +327,3 @@ class MemberRefresher:
                     return
                 self.is_running = True
             yield from self._cluster.discover(self._cluster.deadline())
-
-
-def _is_loopback(url: str) -> bool:
-    try:
-        host = urlsplit(url).hostname or ""
-        return host == "localhost" or ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False

@@ -1,6 +1,7 @@
 """Finds the connection settings as the command line does: arguments, then environment variables, then the context."""
 
 import hashlib
+import ipaddress
 import json
 import os
 import re
@@ -10,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from ._errors import CoracleError
 
@@ -36,20 +38,24 @@ def is_endpoint(text: str) -> bool:
     return found is not None and int(found[2] or 0) < 1 << 16
 
 
+def is_loopback(url: str) -> bool:
+    """Returns True for `localhost` and loopback addresses. Other names are not resolved, because answers can change."""
+    try:
+        host = urlsplit(url).hostname or ""
+        return host == "localhost" or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
 def find(
     endpoints: str | Sequence[str] | None, token: str | None, ca: str | os.PathLike[str] | None, name: str | None
 ) -> Settings:
     file = _file()
     context = _context(file, name or _variable("CORACLE_CONTEXT"))
-    given = endpoints or _variable("CORACLE_ENDPOINTS")
-    if given:
-        urls = given.split(",") if isinstance(given, str) else list(given)
-    elif file and context:
-        urls = context["endpoints"] + _members(file, context)
-    else:
-        urls = [DEFAULT_ENDPOINT]
-    urls = list(dict.fromkeys(url.strip().removesuffix("/") for url in urls))
-    token = PADDING.sub("", token or _variable("CORACLE_TOKEN") or context.get("token", ""))
+    saved_urls = _urls(context["endpoints"] + _members(file, context)) if file and context else []
+    urls = _urls(endpoints or _variable("CORACLE_ENDPOINTS") or saved_urls or DEFAULT_ENDPOINT)
+    given_token = token or _variable("CORACLE_TOKEN")
+    token = PADDING.sub("", given_token or context.get("token", ""))
     if not re.fullmatch(r"[!-~]*", token):
         raise _settings_error("the token contains invalid characters; copy it again")
     authority = _authority(ca or _variable("CORACLE_CA") or context.get("authority"))
@@ -62,7 +68,31 @@ def find(
             raise _settings_error(
                 f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt"
             )
+        if token and url.startswith("http:") and not is_loopback(url):
+            raise _settings_error(
+                f"a token is never sent to {url}, because plain HTTP to another machine is not encrypted; "
+                "use https:// and the cluster's ca.crt"
+            )
+        if token and not given_token and _address(url) not in map(_address, saved_urls):
+            raise _settings_error(
+                f"{url} is not a known address of the context {context['name']}, so its token is not sent there; "
+                "pass a token, set CORACLE_TOKEN, or use another context"
+            )
     return Settings(urls, token or None, authority)
+
+
+def _urls(given: str | Sequence[str]) -> list[str]:
+    urls = given.split(",") if isinstance(given, str) else given
+    return list(dict.fromkeys(url.strip().removesuffix("/") for url in urls))
+
+
+def _address(url: str) -> tuple[str, int] | None:
+    """Returns an endpoint's host and port. The scheme is omitted, because a node serves HTTP and HTTPS on one port."""
+    found = ENDPOINT.fullmatch(url)
+    if not found:
+        return None
+    host, usual_port = found[1].lower(), 443 if url.startswith("https:") else 80
+    return "127.0.0.1" if host == "localhost" else host, int(found[2] or usual_port)
 
 
 def _settings_error(message: str) -> CoracleError:
@@ -102,7 +132,7 @@ def _context(file: Path | None, name: str | None) -> dict[str, Any]:
         context: dict[str, Any] = known["contexts"][name]
         texts = context["endpoints"] + [context.get("token", ""), context.get("authority", "")]
         if context["endpoints"] and all(isinstance(text, str) for text in texts):
-            return context
+            return context | {"name": name}
     except (KeyError, TypeError):
         pass
     raise _settings_error(f"there is no context {name} with endpoints; see `coracle context list`")

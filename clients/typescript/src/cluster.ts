@@ -1,6 +1,6 @@
 // Node selection, member discovery and retries. Times are in milliseconds, measured by `performance.now`.
 
-import { isEndpoint, type Settings } from "./context.js";
+import { isEndpoint, isLoopback, type Settings } from "./context.js";
 import { BadCall, CLOSED, errorOf, isFinalOutcome, type Problem, readProblem, RETRY_HINT } from "./errors.js";
 import { type Attempt, Exchange, type Response, text } from "./exchange.js";
 import { Leaders } from "./leaders.js";
@@ -221,8 +221,4 @@ export class Cluster {
     const scheme = source.startsWith("https:") ? "https:" : "http:";
     return new Map(found.map((member) => [member.node, member.http.replace(/^http:/, scheme)]));
   }
-}
-
-function isLoopback(url: string): boolean {
-  return URL.canParse(url) && /^(localhost|127\.\d+\.\d+\.\d+|\[::1\])$/.test(new URL(url).hostname);
 }

@@ -42,6 +42,7 @@ export interface Settings {
 }
 
 interface Context {
+  name?: string;
   endpoints?: string[];
   token?: string;
   authority?: string;
@@ -49,6 +50,18 @@ interface Context {
 
 export function isEndpoint(text: string): boolean {
   return ENDPOINT.test(text) && URL.canParse(text);
+}
+
+/** Returns true for `localhost` and loopback addresses. Other names are not resolved, because answers can change. */
+export function isLoopback(url: string): boolean {
+  return URL.canParse(url) && /^(localhost|127\.\d+\.\d+\.\d+|\[::1\])$/.test(new URL(url).hostname);
+}
+
+/** Returns an endpoint's host and port. The scheme is omitted, because a node serves HTTP and HTTPS on one port. */
+function addressOf(url: string): string | undefined {
+  if (!URL.canParse(url)) return undefined;
+  const { protocol, hostname, port } = new URL(url);
+  return `${hostname === "localhost" ? "127.0.0.1" : hostname}:${port || (protocol === "https:" ? 443 : 80)}`;
 }
 
 function settingsError(message: string): CoracleError {
@@ -67,9 +80,10 @@ export function findSettings(options: Options): Settings {
   }
   const endpoints = (typeof urls === "string" ? urls.split(",") : urls).map((url) => url.trim().replace(/\/$/, ""));
   const ca = options.ca || variable("CORACLE_CA") || context.authority;
+  const givenToken = options.token || variable("CORACLE_TOKEN");
   const settings = {
     endpoints: [...new Set(endpoints)],
-    token: trimmed(options.token || variable("CORACLE_TOKEN") || context.token),
+    token: trimmed(givenToken || context.token),
     ca: isNode && ca ? certificate(ca) : undefined,
     timeoutMs: options.timeoutMs ?? DEFAULT_TIMEOUT_MS,
     bigInts: options.bigInts,
@@ -86,6 +100,18 @@ export function findSettings(options: Options): Settings {
     }
     if (url.startsWith("https:") && !settings.ca && !settings.fetch) {
       throw settingsError(`${url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt`);
+    }
+    if (settings.token && url.startsWith("http:") && !isLoopback(url)) {
+      throw settingsError(
+        `a token is never sent to ${url}, because plain HTTP to another machine is not encrypted; ` +
+          "use https:// and the cluster's ca.crt",
+      );
+    }
+    if (settings.token && !givenToken && !context.endpoints?.map(addressOf).includes(addressOf(url))) {
+      throw settingsError(
+        `${url} is not a known address of the context ${context.name}, so its token is not sent there; ` +
+          "pass a token, set CORACLE_TOKEN, or use another context",
+      );
     }
   }
   return settings;
@@ -141,6 +167,7 @@ function findContext(wanted: string | undefined): Context {
     throw settingsError(`there is no context ${name} with endpoints; see \`coracle context list\``);
   }
   return {
+    name,
     endpoints: [...endpoints, ...cachedMembers(file, `${endpoints.join(",")} ${token ?? ""}`)],
     token,
     authority,

@@ -184,7 +184,7 @@ class Habits(unittest.TestCase):
 
     def test_callers_with_less_time_than_an_attempt_leave_a_silent_node(self):
         async def ask(silent):
-            async with AsyncClient([silent, NODE], timeout=PATIENCE) as client, asyncio.timeout(PATIENCE):
+            async with AsyncClient([silent, NODE], token=TOKEN, timeout=PATIENCE) as client, asyncio.timeout(PATIENCE):
                 while True:
                     with contextlib.suppress(TimeoutError):
                         return await asyncio.wait_for(client.fsm("probe").query("state"), 0.5)

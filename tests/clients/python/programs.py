@@ -45,10 +45,11 @@ def look_up(host, *rest, **named):
 socket.getaddrinfo = look_up
 
 def plain(host, timeout):
-    return coracle_client.Client(f"http://{host}:{port}", timeout=timeout).fsm("probe").command("put", PUT)
+    client = coracle_client.Client(f"https://{host}:{port}", token=sys.argv[2], timeout=timeout)
+    return client.fsm("probe").command("put", PUT)
 
 def in_a_loop(host, timeout):
-    client = coracle_client.AsyncClient(f"http://{host}:{port}", timeout=timeout)
+    client = coracle_client.AsyncClient(f"https://{host}:{port}", token=sys.argv[2], timeout=timeout)
     return asyncio.run(client.fsm("probe").command("put", PUT))
 
 PUT = {"key": "k", "value": "v"}
@@ -64,7 +65,7 @@ for call in plain, in_a_loop:
 class Programs(unittest.TestCase):
     def prints(self, expected, *parts):
         source = "\n".join(map(textwrap.dedent, parts))
-        words = [sys.executable, "-c", source, sys.argv[2]]
+        words = [sys.executable, "-c", source, sys.argv[2], sys.argv[1]]
         ran = subprocess.run(words, capture_output=True, text=True, timeout=TIMEOUT, check=False)
         self.assertEqual((ran.stderr, ran.stdout.split("\n")[:-1], ran.returncode), ("", expected, 0))
 

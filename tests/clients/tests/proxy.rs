@@ -24,6 +24,8 @@ pub(crate) struct Rule {
     /// The status of the proxy's own response. A body that is an object is sent as a problem document.
     status: u16,
     body: Value,
+    /// Redirects the request to the same path at this endpoint.
+    redirects_to: Option<String>,
     /// Forwards the node's response only up to this text.
     until: Option<String>,
     /// Afterwards keeps the connection open without sending anything.
@@ -127,7 +129,12 @@ fn respond(mut client: &TcpStream, node: &str, request: &[u8], rule: &Rule) -> i
     if rule.passes {
         io::copy(&mut ask()?, &mut io::sink())?;
     }
-    if rule.status == 0 {
+    if let Some(endpoint) = &rule.redirects_to {
+        let request = String::from_utf8_lossy(request);
+        let path = request.split(' ').nth(1).unwrap_or_default();
+        let head = format!("location: {endpoint}{path}\r\ncontent-length: 0\r\nconnection: close");
+        write!(client, "HTTP/1.1 307 x\r\n{head}\r\n\r\n")?;
+    } else if rule.status == 0 {
         pass_on(ask()?, client, rule.until.as_deref())?;
     } else {
         let (kind, body) = match &rule.body {

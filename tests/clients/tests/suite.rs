@@ -148,6 +148,11 @@ impl Case<'_> {
         let mut step = json!({"verb": verb, "fsm": self.fsm, "timeout_ms": TIMEOUT_MS});
         let given: serde_json::Map<_, _> = serde_json::from_value(given).expect("an object");
         step.as_object_mut().expect("an object").extend(given);
+        // A proxy is not an address of the context, so a client does not send it the context's token.
+        let is_relayed = [&self.proxy.url, &self.relay.url].map(|url| step["endpoints"][0] == *url);
+        if is_relayed.contains(&true) && step["token"].is_null() {
+            step["token"] = TOKEN.into();
+        }
         let start = || Runner::start(&mut self.program);
         self.runner.get_or_insert_with(start).send(step)
     }
@@ -265,6 +270,11 @@ fn variables(cluster: &Cluster, stranger: &Cluster, fsm: &str) -> Variables {
         variables.set(&format!("http{id}"), cluster.http(id));
         variables.set(&format!("https{id}"), nodes::https(cluster, id));
     }
+    variables.set(
+        "localhost1",
+        cluster.http(1).replace("127.0.0.1", "localhost"),
+    );
+    variables.set("stranger", stranger.http(1));
     variables.set("token", TOKEN);
     variables.set("saved_token", format!("\u{feff}{TOKEN}\r"));
     variables.set("fsm", fsm);

@@ -135,7 +135,8 @@ test("a name with several addresses says why none was reached", async () => {
 test("callers with less time than an attempt leave a silent node", async () => {
   const silent = createServer((socket) => socket.unref()).unref();
   await once(silent.listen(0, "127.0.0.1"), "listening");
-  const own = new Client({ ...options, endpoints: [`http://127.0.0.1:${(silent.address() as AddressInfo).port}`, node] });
+  const endpoints = [`http://127.0.0.1:${(silent.address() as AddressInfo).port}`, node];
+  const own = new Client({ ...options, endpoints, token });
   const ask = () => own.fsm("probe").query("state", {}, { signal: AbortSignal.timeout(500) });
   const patience = AbortSignal.timeout(options.timeoutMs);
   while (!(await ask().catch(() => false))) patience.throwIfAborted();

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Subcommand;
 use coracle_client::Endpoint;
@@ -23,9 +22,10 @@ const FILE_VARIABLE: &str = "CORACLE_CONTEXTS";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A context stores a cluster's addresses and your access token under a name. Commands use the selected context.
-`coracle init` adds and selects a context. Contexts are stored in ~/.config/coracle/contexts.toml, or in the
-file named by CORACLE_CONTEXTS. One address is enough: commands remember the other members and fall back to
+A context stores a cluster's addresses and your access token under a name. Commands and client libraries use
+the selected context, and send its token only to that cluster. `coracle init` and `coracle restore` add a
+context, but select it only if none is selected. Contexts are stored in ~/.config/coracle/contexts.toml, or in
+the file named by CORACLE_CONTEXTS. One address is enough: commands remember the other members and fall back to
 them if that address does not respond.
 
 Example:
@@ -56,6 +56,9 @@ pub(super) enum Contexts {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Context {
+    /// The context's key in the contexts file. It is empty until the context is loaded from there.
+    #[serde(skip)]
+    pub(super) name: String,
     endpoints: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<String>,
@@ -71,6 +74,7 @@ impl Context {
         authority: Option<String>,
     ) -> Self {
         Self {
+            name: String::new(),
             endpoints,
             token,
             authority,
@@ -81,6 +85,14 @@ impl Context {
         let parsed = self.endpoints.iter().map(|text| text.parse());
         let parsed: Result<_, coracle_client::InvalidEndpoint> = parsed.collect();
         parsed.map_err(|e| Failure::usage(format!("invalid endpoint in the context: {e}")))
+    }
+
+    /// Returns the first of `endpoints` that is not an address of this context or of a cached member.
+    pub(super) fn find_foreign<'a>(&self, endpoints: &'a [Endpoint]) -> Option<&'a Endpoint> {
+        let mut known = self.members();
+        known.extend(self.endpoints.iter().flat_map(|text| text.parse()));
+        let is_known = |endpoint| known.iter().any(|own| own.has_same_address(endpoint));
+        endpoints.iter().find(|endpoint| !is_known(*endpoint))
     }
 
     /// Returns the cached endpoints of the members that were last discovered through this context.
@@ -143,10 +155,21 @@ impl Contexts {
                         "specify the cluster's address with --endpoint URL",
                     ));
                 }
-                let file = add(
-                    name,
-                    Context::new(endpoints, super::token_variable()?, global.authority()?),
-                )?;
+                let token = super::token_variable()?;
+                if token.is_some()
+                    && let Some(plain) = global.endpoints.iter().find(|it| !it.is_confidential())
+                {
+                    return Err(Failure::usage(format!(
+                        "a token is never sent to {plain}, because plain HTTP to another machine is not encrypted"
+                    ))
+                    .hint("use https:// and pass the cluster's ca.crt with --ca"));
+                }
+                let context = Context::new(endpoints, token, global.authority()?);
+                change(|saved| {
+                    saved.contexts.insert(name.clone(), context);
+                    saved.selected = Some(name.clone());
+                    Ok(())
+                })?;
                 let added = Global {
                     endpoints: Vec::new(),
                     context: Some(name.clone()),
@@ -155,17 +178,13 @@ impl Contexts {
                 added.refresh_context().await;
                 console::message(&format!(
                     "context {name} is selected, and saved in {}",
-                    file.display()
+                    file().unwrap_or_default().display()
                 ));
                 Ok(())
             }
             Self::Select { name } => change(|saved| {
                 saved.find(name)?;
                 saved.selected = Some(name.clone());
-                if let Some(file) = switch_file() {
-                    // The file exists only after a restore.
-                    let _ = fs::remove_file(file);
-                }
                 Ok(())
             }),
             Self::Remove { name } => change(|saved| {
@@ -222,75 +241,82 @@ pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     }
 }
 
-/// Returns `wanted`, with a numeric suffix if a context with other endpoints already has that name.
-pub(super) fn free_name(wanted: &str, endpoints: &[String]) -> String {
-    let (mut name, mut number) = (wanted.to_owned(), 1);
-    while matches!(find(Some(name.as_str())), Ok(Some(context)) if context.endpoints != endpoints) {
-        number += 1;
-        name = format!("{wanted}-{number}");
+/// The result of saving a context for a cluster.
+pub(super) struct SavedContext {
+    pub(super) name: String,
+    /// The context that is selected now.
+    pub(super) selected: Option<String>,
+    pub(super) file: PathBuf,
+}
+
+impl SavedContext {
+    pub(super) fn is_selected(&self) -> bool {
+        self.selected.as_ref() == Some(&self.name)
     }
-    name
-}
 
-/// Adds and selects a context. Returns the path of the contexts file.
-pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
-    save(name, context, true)
-}
-
-/// Adds a context, and selects it if `select` is set. Returns the path of the contexts file.
-pub(super) fn save(name: &str, context: Context, select: bool) -> Result<PathBuf, Failure> {
-    change(|saved| {
-        saved.contexts.insert(name.to_owned(), context);
-        if select {
-            saved.selected = Some(name.to_owned());
+    /// Says which cluster later commands use, and how to switch.
+    pub(super) fn describe_selection(&self) -> String {
+        let name = &self.name;
+        let switch = format!(
+            "to use the new context, run `coracle context select {name}`, or add `--context {name}` to a command"
+        );
+        match &self.selected {
+            Some(selected) if selected == name => {
+                format!("`coracle` on this machine uses this cluster now (context {name})")
+            }
+            Some(selected) => format!(
+                "the context {selected} stays selected, so commands and client libraries still use its cluster; \
+                 {switch}"
+            ),
+            None => format!("no context is selected; {switch}"),
         }
-        Ok(())
-    })?;
-    Ok(file().unwrap_or_default())
+    }
 }
 
-/// Returns the name of the selected context.
-pub(super) fn selected() -> Option<String> {
-    ContextsFile::load(&file()?).ok()?.selected
+/// Saves a context without redirecting any program that uses another context.
+///
+/// The name is `wanted`, with a numeric suffix if it is taken, because the existing context may be in use or hold the
+/// only copy of a token. The new context is selected only if `may_select` is set and no other is selected.
+pub(super) fn save_new(
+    wanted: &str,
+    context: Context,
+    may_select: bool,
+) -> Result<SavedContext, Failure> {
+    change(|saved| {
+        let is_free = |name: &str| {
+            let present = saved.contexts.get(name);
+            present
+                .is_none_or(|it| (&it.endpoints, &it.token) == (&context.endpoints, &context.token))
+        };
+        let (mut name, mut number) = (wanted.to_owned(), 1);
+        while !is_free(&name) {
+            number += 1;
+            name = format!("{wanted}-{number}");
+        }
+        saved.contexts.insert(name.clone(), context);
+        if may_select && saved.selected.is_none() {
+            saved.selected = Some(name.clone());
+        }
+        Ok(SavedContext {
+            name,
+            selected: saved.selected.clone(),
+            file: file().unwrap_or_default(),
+        })
+    })
 }
 
-/// Returns the path of the file that names the context that a restore has selected, followed by the previous context.
-/// The file is separate, because earlier releases reject unknown keys in the contexts file.
-fn switch_file() -> Option<PathBuf> {
-    Some(file()?.with_extension("switched"))
-}
-
-/// Records that a restore has deselected the context `previous`, and warns about it.
-pub(super) fn record_switch(previous: &str) {
-    let Some(current) = selected().filter(|current| current != previous) else {
-        return;
+/// Returns the token that [`save_new`] has saved under the name `wanted` for these endpoints.
+pub(super) fn saved_token(wanted: &str, endpoints: &[Endpoint]) -> Option<String> {
+    let saved = ContextsFile::load(&file()?).ok()?;
+    let has_name = |name: &str| {
+        let suffix = name.strip_prefix(wanted);
+        suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('-'))
     };
-    if let Some(file) = switch_file() {
-        // The restore has succeeded, so a failed write only costs the later warnings.
-        let _ = write(&file, &format!("{current}\n{previous}"));
-    }
-    print_switch(&current, previous);
-}
-
-/// Warns if a restore has selected the current context, and the user has not selected a context since.
-pub(super) fn warn_about_switch() {
-    static HAS_CHECKED: AtomicBool = AtomicBool::new(false);
-    // Scripts may parse standard error.
-    if io::stderr().is_terminal()
-        && !HAS_CHECKED.swap(true, Ordering::Relaxed)
-        && let Some(names) = switch_file().and_then(|file| text::read(&file).ok())
-        && let Some((current, previous)) = names.split_once('\n')
-        && selected().as_deref() == Some(current)
-    {
-        print_switch(current, previous);
-    }
-}
-
-fn print_switch(current: &str, previous: &str) {
-    console::message(&format!(
-        "warning: commands go to the restored cluster: confirm with `coracle context select {current}`, or go back \
-         with `coracle context select {previous}`"
-    ));
+    let mut contexts = saved.contexts.into_iter();
+    contexts.find_map(|(name, context)| {
+        let is_own = has_name(&name) && context.find_foreign(endpoints).is_none();
+        context.token.filter(|_| is_own)
+    })
 }
 
 /// Updates a context's CA certificate. Does nothing if the context has no certificate.
@@ -309,7 +335,7 @@ pub(super) fn trust(name: Option<&str>, authority: &str) -> Result<(), Failure> 
     })
 }
 
-fn change(change: impl FnOnce(&mut ContextsFile) -> Result<(), Failure>) -> Result<(), Failure> {
+fn change<T>(change: impl FnOnce(&mut ContextsFile) -> Result<T, Failure>) -> Result<T, Failure> {
     let none = format!(
         "cannot find a home directory for the contexts file: set {FILE_VARIABLE} to a file path"
     );
@@ -317,10 +343,11 @@ fn change(change: impl FnOnce(&mut ContextsFile) -> Result<(), Failure>) -> Resu
     // Some file systems have no locks. If the directory is not writable, the write below reports that.
     let _lock = lock(&file).ok();
     let mut saved = ContextsFile::load(&file)?;
-    change(&mut saved)?;
+    let result = change(&mut saved)?;
     let text = toml::to_string(&saved).map_err(|e| Failure::other(e.to_string()))?;
     let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
-    write(&file, &text).map_err(failed)
+    write(&file, &text).map_err(failed)?;
+    Ok(result)
 }
 
 /// Keeps concurrent commands from overwriting each other's changes. The lock needs its own file, because each change
@@ -353,7 +380,11 @@ impl ContextsFile {
     }
 
     fn find(&self, name: &str) -> Result<Context, Failure> {
-        self.contexts.get(name).cloned().ok_or_else(|| {
+        let found = self.contexts.get(name).map(|context| Context {
+            name: name.to_owned(),
+            ..context.clone()
+        });
+        found.ok_or_else(|| {
             let message = format!("there is no context {name}");
             Failure::new(Exit::NotFound, message).hint("see `coracle context list`")
         })

@@ -1,4 +1,4 @@
-//! Parses the tokens, tickets and secrets that a user supplies.
+//! Parses the tokens, tickets and secrets that a user supplies, and chooses the token for a command.
 //!
 //! An invalid credential is an error, because ignoring it would run the command under a different identity. Error
 //! messages never contain the credential.
@@ -6,13 +6,44 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use super::Failure;
+use super::{Failure, Global, context};
 use coracle_node::bootstrap::ClusterSecret;
 use coracle_node::text;
 use coracle_node::ticket::Ticket;
 
 /// The environment variable that contains the access token.
 pub(super) const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
+
+impl Global {
+    /// Returns the first available access token from the override, `CORACLE_TOKEN`, the context and `CORACLE_SECRET`.
+    /// The token of the context is available only if `--endpoint` names nothing but that context's cluster.
+    pub(super) fn token(&self) -> Result<Option<String>, Failure> {
+        if self.token.is_some() {
+            return Ok(self.token.clone());
+        }
+        if let Some(token) = token_variable()? {
+            return Ok(Some(token));
+        }
+        let of_secret = || secret_variable().map(|secret| secret.map(|it| it.admin_token()));
+        let context = context::find(self.context.as_deref())?.unwrap_or_default();
+        let Some(saved) = &context.token else {
+            return of_secret();
+        };
+        let Some(foreign) = self.find_foreign_endpoint(&context) else {
+            return token("the token of the context", saved.as_bytes()).map(Some);
+        };
+        of_secret()?.map(Some).ok_or_else(|| {
+            Failure::usage(format!(
+                "{foreign} is not a known address of the context {}, so its token is not sent there",
+                context.name
+            ))
+            .hint(&format!(
+                "set {TOKEN_VARIABLE} to a token for that address, or choose its context with --context; see \
+                 `coracle context list`"
+            ))
+        })
+    }
+}
 
 /// Returns the token in `CORACLE_TOKEN`, if the variable is set.
 pub(super) fn token_variable() -> Result<Option<String>, Failure> {

@@ -6,7 +6,8 @@ use coracle_client::{
     Client, ClientError, Code, Endpoint, FsmState, MemberInfo, MemberList, Problem,
 };
 use coracle_transport::Address;
-use tokio::task::JoinSet;
+use tokio::runtime::Handle;
+use tokio::task::{JoinSet, block_in_place};
 
 use super::{Failure, Global, context};
 use coracle_node::address::without_scheme;
@@ -115,6 +116,21 @@ impl Global {
             // The command has already succeeded, so a failed refresh is ignored.
             let _ = self.find_members().await;
         }
+    }
+
+    /// Returns an endpoint from `--endpoint` that does not belong to the cluster of `context`.
+    pub(super) fn find_foreign_endpoint(&self, context: &context::Context) -> Option<&Endpoint> {
+        context.find_foreign(&self.endpoints)?;
+        // The endpoint may be a node that has joined since the members were cached. Only the context's own addresses
+        // are asked about that.
+        self.members_refreshed.get_or_init(|| {
+            let own = Self {
+                endpoints: Vec::new(),
+                ..self.clone()
+            };
+            block_in_place(|| Handle::current().block_on(own.refresh_context()));
+        });
+        context.find_foreign(&self.endpoints)
     }
 
     fn active_context(&self) -> Option<context::Context> {

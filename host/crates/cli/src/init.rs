@@ -19,7 +19,8 @@ the node there. Without --hosts, all nodes run on this machine and listen on 127
 secret: anyone who has one can impersonate any node. To add nodes later, see `coracle ticket create --help`.
 
 DIR/admin.token contains the first admin's access token, which is taken from CORACLE_TOKEN or generated. The
-token is also saved in a context, so that later commands on this machine use it: see `coracle context --help`.
+token is also saved in a new context. Later commands on this machine use that context, unless another one is
+selected already: see `coracle context --help`.
 
 Examples:
   coracle init cluster
@@ -56,6 +57,9 @@ pub(super) struct Init {
 struct Document<'a> {
     nodes: &'a [Node],
     token_file: &'a Path,
+    /// The name of the new context, unless it could not be saved.
+    context: Option<&'a str>,
+    selected_context: Option<&'a str>,
     #[serde(flatten)]
     more: Option<serde_json::Value>,
 }
@@ -103,7 +107,7 @@ pub(super) fn announce(
     global: &Global,
     dir: &Path,
     laid_out: &LaidOut,
-    select: bool,
+    may_select: bool,
     more: Option<serde_json::Value>,
 ) -> Result<(), Failure> {
     let is_local = laid_out
@@ -117,11 +121,17 @@ pub(super) fn announce(
         Some(laid_out.token.clone()),
         Some(laid_out.authority.clone()),
     );
-    let kept = context::save(&laid_out.cluster, context, select);
+    let kept = context::save_new(&laid_out.cluster, context, may_select);
     if global.json() {
+        let kept = kept.as_ref().ok();
+        if let Some(unselected) = kept.filter(|kept| !kept.is_selected()) {
+            console::message(&unselected.describe_selection());
+        }
         return console::json(&Document {
             nodes,
             token_file,
+            context: kept.map(|kept| kept.name.as_str()),
+            selected_context: kept.and_then(|kept| kept.selected.as_deref()),
             more,
         });
     }
@@ -145,14 +155,7 @@ pub(super) fn announce(
         false => "next: copy each directory to its machine, and run `coracle start DIR` there",
     });
     match kept {
-        Ok(_) if !select => console::message(&format!(
-            "to use this cluster, add `--context {}` to a command",
-            laid_out.cluster
-        )),
-        Ok(_) => console::message(&format!(
-            "`coracle` on this machine uses this cluster now (context {})",
-            laid_out.cluster
-        )),
+        Ok(kept) => console::message(&kept.describe_selection()),
         Err(failure) => console::message(&format!(
             "cannot save a context for this cluster: {}; set CORACLE_TOKEN to the token in {}",
             failure.message(),

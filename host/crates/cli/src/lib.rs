@@ -80,8 +80,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::str::FromStr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -158,6 +158,9 @@ struct Global {
     /// Whether the command has created a cluster client, in which case the member cache is refreshed afterwards.
     #[arg(skip)]
     used_cluster: Arc<AtomicBool>,
+    /// Set once the member cache has been refreshed because of an unknown endpoint.
+    #[arg(skip)]
+    members_refreshed: Arc<OnceLock<()>>,
     /// The timeout for a request, including retries, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout, global = true)]
     timeout: Option<Duration>,
@@ -316,30 +319,12 @@ impl Global {
             return Ok(self.endpoints.clone());
         }
         if let Some(context) = context::find(self.context.as_deref())? {
-            if self.context.is_none() {
-                context::warn_about_switch();
-            }
             return context.endpoints();
         }
         let default = DEFAULT_ENDPOINT.parse();
         Ok(vec![
             default.expect("invariant: the default endpoint is valid"),
         ])
-    }
-
-    /// Returns the first available access token from the override, `CORACLE_TOKEN`, the context and `CORACLE_SECRET`.
-    fn token(&self) -> Result<Option<String>, Failure> {
-        if self.token.is_some() {
-            return Ok(self.token.clone());
-        }
-        if let Some(token) = token_variable()? {
-            return Ok(Some(token));
-        }
-        let kept = context::find(self.context.as_deref())?.and_then(|context| context.token);
-        match kept {
-            Some(kept) => credentials::token("the token of the context", kept.as_bytes()).map(Some),
-            None => Ok(credentials::secret_variable()?.map(|secret| secret.admin_token())),
-        }
     }
 
     /// Returns the CA certificate from `--ca`, or else from the context.

@@ -9,6 +9,7 @@ mod conditional;
 mod connect;
 pub(crate) mod console;
 mod decode;
+mod destinations;
 pub(crate) mod events;
 mod exact;
 mod history;
@@ -59,6 +60,7 @@ use crate::model::{
     Upgraded, check_fsm_name,
 };
 use crate::{ClientError, Code, Endpoint, header, random_key};
+use destinations::TokenSource;
 pub use events::EventStream;
 pub use exact::ExactClient;
 use leaders::Leaders;
@@ -117,6 +119,8 @@ struct Inner {
 pub struct ClientBuilder {
     endpoints: Vec<Endpoint>,
     token: Option<Token>,
+    /// Set if the token comes from a context, and may therefore go only to that context's cluster.
+    token_source: Option<TokenSource>,
     authority: Option<String>,
     timeout: Duration,
     admin_timeout: Duration,
@@ -135,10 +139,11 @@ impl fmt::Debug for Token {
 }
 
 impl ClientBuilder {
-    /// Sets the access token that authenticates requests.
+    /// Sets the access token that authenticates requests. It is sent only over HTTPS, or to this machine.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(Token(token.into()));
+        self.token_source = None;
         self
     }
 
@@ -187,12 +192,14 @@ impl ClientBuilder {
     /// # Errors
     ///
     /// Fails if there are no endpoints, the token is malformed, or an HTTPS endpoint is given without a CA certificate.
+    /// Also fails if the token would go over plain HTTP to another machine, or a context's token to another cluster.
     pub fn build(self) -> Result<Client, ClientError> {
         if self.endpoints.is_empty() {
             return Err(ClientError::Request(
                 "at least one endpoint is required".into(),
             ));
         }
+        self.check_destinations()?;
         let authorization = self.token.as_ref().map(|Token(token)| {
             let value = HeaderValue::from_str(&format!("Bearer {token}"));
             let none = |_| ClientError::Request("the token contains invalid characters".into());
@@ -296,6 +303,7 @@ impl Client {
         ClientBuilder {
             endpoints,
             token: None,
+            token_source: None,
             authority: None,
             timeout: DEFAULT_TIMEOUT,
             admin_timeout: DEFAULT_ADMIN_TIMEOUT,

@@ -1,6 +1,7 @@
 //! Addresses of nodes.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use http::Uri;
@@ -25,6 +26,32 @@ impl Endpoint {
     /// Returns whether connections to the endpoint use TLS.
     pub fn is_https(&self) -> bool {
         self.scheme == Scheme::HTTPS
+    }
+
+    /// Returns whether a token may be sent to the endpoint: it uses TLS, or is on this machine.
+    pub fn is_confidential(&self) -> bool {
+        self.is_https() || self.is_loopback()
+    }
+
+    /// Returns whether both endpoints name the same host and port. The scheme does not matter, because a node serves
+    /// HTTP and HTTPS on one port. `localhost` counts as 127.0.0.1.
+    pub fn has_same_address(&self, other: &Self) -> bool {
+        let normalized = |endpoint: &Self| {
+            let (host, port) = endpoint.address();
+            match host.to_ascii_lowercase() {
+                host if host == "localhost" => ("127.0.0.1".to_owned(), port),
+                host => (host, port),
+            }
+        };
+        normalized(self) == normalized(other)
+    }
+
+    /// Returns whether the host is `localhost` or a loopback address. Other names are not resolved, because the answer
+    /// could change before the connection is made.
+    pub(crate) fn is_loopback(&self) -> bool {
+        let (host, _) = self.address();
+        host.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
     /// Returns the host and port.
@@ -85,6 +112,40 @@ impl fmt::Display for Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn endpoint(text: &str) -> Endpoint {
+        text.parse().expect(text)
+    }
+
+    #[test]
+    fn plain_http_is_confidential_only_on_this_machine() {
+        for (url, is_confidential) in [
+            ("http://LocalHost:1", true),
+            ("http://127.8.0.1:1", true),
+            ("http://[::1]:1", true),
+            ("https://db.invalid:1", true),
+            ("http://db.invalid:1", false),
+            ("http://localhost.invalid:1", false),
+            ("http://127.0.0.1.invalid:1", false),
+            ("http://192.0.2.1:1", false),
+        ] {
+            assert_eq!(endpoint(url).is_confidential(), is_confidential, "{url}");
+        }
+    }
+
+    #[test]
+    fn an_address_consists_of_the_host_and_the_port() {
+        for (one, other, is_same) in [
+            ("http://localhost:1", "https://127.0.0.1:1", true),
+            ("https://DB1", "https://db1:443", true),
+            ("http://db1", "https://db1", false),
+            ("https://db1:1", "https://db1:2", false),
+            ("http://127.0.0.1:1", "http://127.0.0.2:1", false),
+        ] {
+            let found = endpoint(one).has_same_address(&endpoint(other));
+            assert_eq!(found, is_same, "{one} and {other}");
+        }
+    }
 
     #[test]
     fn only_plain_base_urls_are_endpoints() {

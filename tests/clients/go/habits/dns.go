@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -68,6 +69,8 @@ func slowLookup() {
 	defer node.Close()
 	defer ignoreConnections(node.Listener.Addr().(*net.TCPAddr).Port)()
 	endpoint := strings.Replace(node.URL, "127.0.0.1", "node.test", 1)
+	// Go on without a context, because no token may be sent to a host name over plain HTTP.
+	check(os.Setenv("CORACLE_CONTEXTS", os.DevNull))
 	client, err := coracle.Connect(coracle.Options{Endpoints: []string{endpoint}, Timeout: patience})
 	check(err)
 	defer client.Close()

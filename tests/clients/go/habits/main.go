@@ -30,6 +30,11 @@ func check(err error) {
 	}
 }
 
+// optionsFor passes the token explicitly, because the token of the context goes only to the context's addresses.
+func optionsFor(endpoints ...string) coracle.Options {
+	return coracle.Options{Endpoints: endpoints, Token: os.Args[1], Timeout: patience}
+}
+
 func add(ctx context.Context, probe *coracle.Fsm) (total int, err error) {
 	_, err = probe.Command(ctx, "add", map[string]int{"n": 1}, &total)
 	return total, err
@@ -95,7 +100,7 @@ func hurried(node string) {
 		}
 	}))
 	defer cutOff.Close()
-	client, err := coracle.Connect(coracle.Options{Endpoints: []string{cutOff.URL, node}, Timeout: patience})
+	client, err := coracle.Connect(optionsFor(cutOff.URL, node))
 	check(err)
 	defer client.Close()
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
@@ -127,7 +132,7 @@ func gathered(node string, takesBatches bool) {
 		forward.ServeHTTP(answer, request)
 	}))
 	defer proxy.Close()
-	client, err := coracle.Connect(coracle.Options{Endpoints: []string{proxy.URL}, Timeout: patience})
+	client, err := coracle.Connect(optionsFor(proxy.URL))
 	check(err)
 	defer client.Close()
 	ctx, probe := context.Background(), client.Fsm("probe")
@@ -181,7 +186,7 @@ func forwarded() {
 		}
 	}))
 	defer node.Close()
-	client, err := coracle.Connect(coracle.Options{Endpoints: []string{node.URL}, Timeout: patience})
+	client, err := coracle.Connect(optionsFor(node.URL))
 	check(err)
 	defer client.Close()
 	var all sync.WaitGroup
@@ -210,7 +215,7 @@ func abandoned() {
 		}
 	}))
 	defer node.Close()
-	client, err := coracle.Connect(coracle.Options{Endpoints: []string{node.URL}, Timeout: patience})
+	client, err := coracle.Connect(optionsFor(node.URL))
 	check(err)
 	defer client.Close()
 	probe := client.Fsm("probe")
@@ -246,7 +251,7 @@ func unanswered() {
 		io.WriteString(answer, `{"type":"forbidden","outcome":"not_applied"}`)
 	}))
 	defer node.Close()
-	client, err := coracle.Connect(coracle.Options{Endpoints: []string{node.URL}, Timeout: patience})
+	client, err := coracle.Connect(optionsFor(node.URL))
 	check(err)
 	defer client.Close()
 	// It takes the connection on which the client has asked for the members.

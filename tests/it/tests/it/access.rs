@@ -1,5 +1,8 @@
 //! Tests access control on real nodes.
 
+mod contexts;
+mod fsm_tokens;
+
 use std::process::Output;
 use std::time::Duration;
 

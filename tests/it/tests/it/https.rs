@@ -90,8 +90,12 @@ fn what_comes_over_a_network_has_to_be_encrypted() {
     let encrypted = plain.replace("http:", "https:");
     let put = |endpoint| cluster.coracle(&["--endpoint", endpoint, "apply", "kv", "put", "a", "1"]);
     let refused = put(&plain);
-    assert_eq!(refused.status.code(), Some(4), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(2), "{}", said(&refused));
     assert!(said(&refused).contains("https://"), "{}", said(&refused));
+    // The node refuses the clients that lack this check.
+    let answer = curl(&format!("{plain}/v1/fsms/kv/query"), &authority(&cluster));
+    let answer = String::from_utf8_lossy(&answer.stdout);
+    assert!(answer.contains("plain HTTP is allowed only"), "{answer}");
     let done = put(&encrypted);
     assert!(done.status.success(), "{}", said(&done));
 }

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use super::links;
 use crate::init::{addresses, announce};
 use crate::progress::{Progress, Unit};
-use crate::{Failure, Global, console, context, times};
+use crate::{Failure, Global, console, times};
 use coracle_node::backup::layout::{self, failed, sync};
 use coracle_node::backup::saved::Saved;
 use coracle_node::files::create_private_folder;
@@ -61,7 +61,7 @@ pub(super) struct Options {
     /// --ca
     #[arg(long, value_name = "FILE", requires = "new_cluster")]
     ca_key: Option<PathBuf>,
-    /// Save the new cluster's context without selecting it, as a recovery drill should
+    /// Do not select the new cluster's context, even if no context is selected
     #[arg(long, requires = "new_cluster")]
     keep_context: bool,
 }
@@ -95,8 +95,9 @@ impl Options {
         sync(&dir.join(".."))?;
         cluster.move_to(&staging.cluster(), dir);
         let tokens = saved.inventory.tokens.iter();
-        let tokens = tokens.filter(|(_, token)| {
+        let tokens = tokens.filter(|(digest, token)| {
             !times::has_ended(token.expires.map(|nanos| nanos / 1_000_000_000))
+                && !directory.has_token_ended(&Digest(digest.0))
         });
         let tokens = tokens.map(|(digest, token)| {
             let (id, expires) = (access::id(&Digest(digest.0)), token.expires.map(|nanos| nanos / 1_000_000_000));
@@ -126,23 +127,15 @@ impl Options {
             );
             console::data(&format!("{}\n", console::table(&rows)))?;
         }
-        let mut more =
+        let more =
             json!({ "id": saved.id, "fsms": Vec::from_iter(saved.fsms.keys()), "tokens": tokens });
         if self.ca_key.is_some() {
-            // Use a new context name. In a restore drill the old cluster still runs, and its context may hold the only
-            // copy of a token. That cluster may itself have been restored.
-            let endpoints = Vec::from_iter(cluster.nodes.iter().map(|node| node.http.clone()));
-            let name = format!("{}-restored", cluster.cluster);
-            cluster.cluster = context::free_name(&name, &endpoints);
+            // The restored cluster has the name of the old one, whose context may still be in use.
+            cluster.cluster.push_str("-restored");
         }
-        more["context"] = json!(cluster.cluster);
-        let previous = context::selected();
         announce(global, dir, &cluster, !self.keep_context, Some(more))?;
         self.print_advice(&saved, &directory, dir);
         links::warn(&held);
-        if let Some(previous) = previous {
-            context::record_switch(&previous);
-        }
         Ok(())
     }
 

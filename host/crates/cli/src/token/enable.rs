@@ -35,7 +35,7 @@ impl Enable {
         let without = without.build()?;
         let (token, enabled) = match without.members().await {
             Ok(members) => {
-                let token = choose(&members.cluster)?;
+                let token = choose(&members.cluster, &endpoints)?;
                 let authority = without.authority().await?.certificates;
                 keep(&members.cluster, &endpoints, &token, authority)?;
                 let enabled = match without.enable_tokens(&token).await {
@@ -70,8 +70,8 @@ impl Enable {
 }
 
 /// Returns the token from `CORACLE_TOKEN`, or from an earlier run whose request may still arrive, or a new token.
-fn choose(cluster: &str) -> Result<String, Failure> {
-    let earlier = || context::find(Some(cluster)).ok()??.token;
+fn choose(cluster: &str, endpoints: &[Endpoint]) -> Result<String, Failure> {
+    let earlier = || context::saved_token(cluster, endpoints);
     match token_variable()?.or_else(earlier) {
         Some(token) if access::is_token(&token) => Ok(token),
         Some(_) => Err(Failure::usage(format!(
@@ -92,10 +92,11 @@ fn keep(
 ) -> Result<(), Failure> {
     let endpoints = endpoints.iter().map(Endpoint::to_string).collect();
     let context = Context::new(endpoints, Some(token.to_owned()), Some(authority));
-    match context::add(cluster, context) {
-        Ok(file) => console::message(&format!(
-            "the token is saved in {}, and `coracle` on this machine uses it (context {cluster})",
-            file.display()
+    match context::save_new(cluster, context, true) {
+        Ok(saved) => console::message(&format!(
+            "the token is saved in {}; {}",
+            saved.file.display(),
+            saved.describe_selection()
         )),
         Err(failure) if token_variable()?.is_some() => {
             console::message(&format!(

@@ -1,7 +1,6 @@
 //! Configures a client from the command line's settings, and discovers the cluster's members.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -14,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::destinations::TokenSource;
 use super::saved::{read, trimmed, variable};
 use super::{Client, ClientBuilder, Inner, Token};
 use crate::{ClientError, Endpoint, InvalidEndpoint, MemberList};
@@ -52,6 +52,8 @@ struct Contexts {
 
 #[derive(Default, Deserialize)]
 struct Context {
+    #[serde(skip)]
+    name: String,
     endpoints: Vec<String>,
     token: Option<String>,
     authority: Option<String>,
@@ -71,7 +73,7 @@ impl ClientBuilder {
     /// Creates a builder from the variables `CORACLE_ENDPOINTS`, `CORACLE_TOKEN` and `CORACLE_CA`.
     ///
     /// Unset values come from a saved context: `name` if given, otherwise `CORACLE_CONTEXT`, otherwise the selected
-    /// context.
+    /// context. The token of a context is sent only to the addresses of that context and of its cluster's members.
     ///
     /// # Errors
     ///
@@ -90,7 +92,12 @@ impl ClientBuilder {
             urls.split(',').map(|url| url.trim().parse()).collect();
         let mut builder =
             Client::builder(endpoints.map_err(|error| config_error(error.to_string()))?);
-        let token = variable("CORACLE_TOKEN").or(context.token);
+        let token = variable("CORACLE_TOKEN");
+        builder.token_source = token.is_none().then(|| TokenSource {
+            context: context.name,
+            endpoints: Vec::from_iter(context.endpoints.iter().flat_map(|url| url.trim().parse())),
+        });
+        let token = token.or(context.token);
         builder.token = token.map(|token| Token(trimmed(&token).to_owned()));
         builder.authority = match variable("CORACLE_CA").map(PathBuf::from) {
             Some(file) => Some(read(&file).map_err(|error| unreadable(&file, &error))?),
@@ -110,7 +117,10 @@ impl ClientBuilder {
     /// # Errors
     ///
     /// As for [`build`](Self::build). Unreachable nodes do not cause an error.
-    pub async fn connect(self) -> Result<Client, ClientError> {
+    pub async fn connect(mut self) -> Result<Client, ClientError> {
+        self.check_destinations()?;
+        // The members that these endpoints report belong to the same cluster.
+        self.token_source = None;
         let found = self.members(&self.endpoints).await;
         let endpoints = match &found {
             Members::Found(endpoints) => endpoints,
@@ -217,6 +227,7 @@ impl Context {
         let members = members.iter().flat_map(|text| text.lines());
         let members = members.filter(|line| line.parse::<Endpoint>().is_ok());
         context.endpoints.extend(members.map(str::to_owned));
+        context.name = name;
         Ok(context)
     }
 }
@@ -258,14 +269,14 @@ fn usable_endpoints(
     )?;
     // A remote cluster's loopback addresses must not be used, or the token would go to whichever local process listens
     // on those ports.
-    let is_local = is_loopback(asked) && asked.address().1 == own.address().1;
+    let is_local = asked.is_loopback() && asked.address().1 == own.address().1;
     let members = list.members.iter().take(MAX_MEMBERS).filter_map(|member| {
         let endpoint = parsed(&member.http)?;
         if endpoint.is_https() {
             return has_authority.then_some(endpoint);
         }
         let quic = parsed(&format!("http://{}", member.quic))?;
-        (is_local && is_loopback(&endpoint) && is_loopback(&quic)).then_some(())?;
+        (is_local && endpoint.is_loopback() && quic.is_loopback()).then_some(())?;
         match asked.is_https() {
             // The port serves both HTTP and HTTPS, so keep TLS if the caller chose it.
             true => parsed(&member.http.replacen("http:", "https:", 1)),
@@ -273,11 +284,6 @@ fn usable_endpoints(
         }
     });
     Some(members.collect())
-}
-
-fn is_loopback(endpoint: &Endpoint) -> bool {
-    let (host, _) = endpoint.address();
-    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]

@@ -83,33 +83,7 @@ fn a_drill_leaves_the_context_of_a_cluster_that_was_restored_before() {
         );
     }
     let contexts = ok(&lost, "context list");
-    for host in ["real.test", "drill.test"] {
-        assert_eq!(contexts.matches(host).count(), 1, "{contexts}");
+    for (host, count) in [("real.test", 1), ("drill.test", 2)] {
+        assert_eq!(contexts.matches(host).count(), count, "{contexts}");
     }
-}
-
-#[test]
-fn a_drill_keeps_the_selected_context_or_names_the_way_back() {
-    let cluster = Cluster::start(1);
-    ok(&cluster, "backup saved");
-    let selected = || {
-        let list = ok(&cluster, "context list");
-        let row = list
-            .lines()
-            .find_map(|line| line.strip_prefix('*'))
-            .unwrap();
-        row.split_whitespace().next().unwrap().to_owned()
-    };
-    let production = selected();
-    ok(&cluster, "restore saved --new-cluster drill --keep-context");
-    assert_eq!(selected(), production);
-
-    let mut restore = cluster.command(&["restore", "saved", "--new-cluster", "real"]);
-    let output = restore.current_dir(cluster.folder()).output().unwrap();
-    let warnings = String::from_utf8(output.stderr).unwrap();
-    assert!(
-        warnings.contains(&format!("context select {production}`")),
-        "{warnings}"
-    );
-    assert_ne!(selected(), production);
 }
