@@ -39,7 +39,7 @@
 
 /** @typedef {Record<"total" | "available" | "under_replicated" | "unavailable" | "unknown", number>} FsmCounts */
 
-/** @typedef {{availability: string, reason: string | null}} FsmAvailability */
+/** @typedef {{availability: string, reason: string | null, paused?: boolean}} FsmAvailability */
 
 /**
  * @typedef {object} Member
@@ -185,6 +185,7 @@
  * @property {number} backlog_bytes
  * @property {number} queue_bytes
  * @property {boolean} full
+ * @property {"sender" | "receiver"} [paused]
  * @property {number | null} age_ms
  * @property {string | null} last_error
  * @property {string | null} last_reason

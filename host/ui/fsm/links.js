@@ -26,7 +26,14 @@ function view({ fsm, outgoing, incoming }) {
     [
       ["Link", (link) => h("code", "", link.name)],
       ["To", (link) => (link.to ? fsmLink(link.to) : (link.origin ?? NONE))],
-      ["State", (link) => [outgoingBadge(link), link.full && [" ", badge("full", "warn")]]],
+      [
+        "State",
+        (link) => [
+          outgoingBadge(link),
+          link.full && [" ", badge("full", "warn")],
+          link.paused && [" ", badge(`${link.paused} paused`)],
+        ],
+      ],
       [
         "Backlog",
         (link) => [integer(link.backlog), caption(`${bytes(link.backlog_bytes)} of ${bytes(link.queue_bytes)}`)],

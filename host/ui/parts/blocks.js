@@ -82,9 +82,10 @@ export function stateBadge({ state, leader }) {
 export function fsmBadge(fsm) {
   const availability = fsm.availability?.availability;
   if (!availability) return stateBadge(fsm);
-  if (availability === "available") return badge("running", "good");
+  const paused = fsm.availability?.paused && badge("paused");
+  if (availability === "available") return paused || badge("running", "good");
   const shown = badge(availability.replace("_", "-"), availability === "unavailable" ? "bad" : "warn");
-  return h("span", "", shown, !NORMAL_STATES.includes(fsm.state) && [" ", stateBadge(fsm)]);
+  return h("span", "", shown, paused && [" ", paused], !NORMAL_STATES.includes(fsm.state) && [" ", stateBadge(fsm)]);
 }
 
 /**

@@ -10,7 +10,8 @@ mod fsm;
 mod hook;
 mod operations;
 mod operator;
-pub(crate) mod replica;
+pub(crate) mod pauses;
+mod replica;
 mod step;
 mod traffic;
 
@@ -196,6 +197,7 @@ impl World {
             Step::Unlink(link) => self.unlink(link, true),
             Step::UnlinkIfEmpty(link) => self.unlink(link, false),
             Step::Hold(fsm) => self.hold(fsm)?,
+            Step::SetPaused(fsm, is_paused) => self.set_paused(fsm, is_paused)?,
             Step::Pause => self.pause(),
             Step::Save(fsm) => self.save(fsm)?,
             Step::Restore => self.restore(),
@@ -238,6 +240,7 @@ impl World {
             fsm.end_deposed_couriers();
         }
         self.finish_operations()?;
+        self.resume_all()?;
         self.open_gates()?;
         for _ in 0..CALM_ROUNDS {
             self.mend_links();

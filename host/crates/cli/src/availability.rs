@@ -1,7 +1,14 @@
 //! Formats the availability of fsms for `status`, `fsm list` and `fsm show`.
 
-use coracle_client::{Availability, AvailabilityList, ClientError, FsmAvailability, FsmState};
+use coracle_client::{
+    Availability, AvailabilityList, Client, ClientError, FsmAvailability, FsmState,
+};
 use coracle_contract::printable;
+
+use crate::console;
+
+/// The STATE of an fsm that an operator has paused.
+pub(super) const PAUSED: &str = "paused";
 
 /// The maximum number of fsms that a summary explains.
 const MAX_EXPLAINED: usize = 20;
@@ -21,7 +28,7 @@ pub(super) fn for_fsm(fetched: &AvailabilityResult, name: &str) -> FsmAvailabili
     unknown
 }
 
-/// Returns the STATE column for a whole fsm. One node's `state` is replaced if it would hide an outage.
+/// Returns the STATE column for a whole fsm. One node's `state` is replaced if it would hide an outage or a pause.
 pub(super) fn state(fetched: &AvailabilityResult, name: &str, state: FsmState) -> String {
     let fsm = fetched.as_ref().ok().and_then(|list| list.get(name));
     match (state, fsm.map(|fsm| fsm.availability)) {
@@ -29,8 +36,35 @@ pub(super) fn state(fetched: &AvailabilityResult, name: &str, state: FsmState) -
             FsmState::Running | FsmState::Starting | FsmState::Elsewhere,
             Some(availability @ (Availability::Unavailable | Availability::Unknown)),
         ) => availability.to_string(),
+        (FsmState::Running | FsmState::Starting | FsmState::Elsewhere, _)
+            if fsm.is_some_and(|fsm| fsm.paused) =>
+        {
+            PAUSED.to_owned()
+        }
         _ => state.to_string(),
     }
+}
+
+/// Returns the note for a paused fsm.
+pub(super) fn pause_note(name: &str) -> String {
+    format!(
+        "{name} is paused: it answers queries, but runs no commands or timers and sends no messages until \
+         `coracle fsm resume {name}`"
+    )
+}
+
+/// Prints the note for each of these fsms that is paused, and returns whether any is.
+pub(super) async fn report_pauses(client: &Client, names: &[&str]) -> bool {
+    let fetched = match names {
+        [] => return false,
+        [only] => client.availability(Some(only)).await,
+        _ => client.availability(None).await,
+    };
+    let paused = Vec::from_iter(names.iter().filter(|name| for_fsm(&fetched, name).paused));
+    for name in &paused {
+        console::message(&pause_note(name));
+    }
+    !paused.is_empty()
 }
 
 /// Returns the reason why an fsm is not fully available, if there is one.
@@ -42,7 +76,7 @@ pub(super) fn explanation(fsm: &FsmAvailability) -> Option<String> {
     ))
 }
 
-/// Returns the counts and the reasons, or no lines if all fsms are available.
+/// Returns the counts, the reasons and the paused fsms, or no lines if all fsms are available and run.
 pub(super) fn summary(fetched: &AvailabilityResult) -> Vec<String> {
     let list = match fetched {
         Ok(list) => list,
@@ -59,7 +93,7 @@ pub(super) fn summary(fetched: &AvailabilityResult) -> Vec<String> {
             .filter_map(|fsm| Some((fsm, explanation(fsm)?))),
     );
     if affected.is_empty() {
-        return Vec::new();
+        return Vec::from_iter(paused_line(list));
     }
     affected.sort_by_key(|(fsm, _)| fsm.availability != Availability::Unavailable);
     let mut lines = vec![format!("fsms: {}", list.counts())];
@@ -72,5 +106,21 @@ pub(super) fn summary(fetched: &AvailabilityResult) -> Vec<String> {
             affected.len() - MAX_EXPLAINED
         ));
     }
+    lines.extend(paused_line(list));
     lines
+}
+
+fn paused_line(list: &AvailabilityList) -> Option<String> {
+    let paused = list.fsms.iter().filter(|fsm| fsm.paused);
+    let mut names = Vec::from_iter(paused.map(|fsm| printable(&fsm.name)));
+    if names.len() > MAX_EXPLAINED {
+        let more = names.split_off(MAX_EXPLAINED).len();
+        names.push(format!("and {more} more").into());
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "paused until `coracle fsm resume FSM`: {}",
+            names.join(", ")
+        )
+    })
 }

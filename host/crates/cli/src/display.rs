@@ -42,6 +42,7 @@ fn refusal(why: &NotApplied) -> String {
         NotApplied::SessionEnded => "session-ended".into(),
         NotApplied::KeyReused => "key-reused".into(),
         NotApplied::Suspended { .. } => "suspended".into(),
+        NotApplied::Paused => "paused".into(),
         NotApplied::TooLarge { bytes, limit } => {
             format!("too-large: {bytes} bytes, the limit is {limit}")
         }

@@ -3,6 +3,7 @@
 mod create;
 mod deploy;
 mod many;
+mod pause;
 mod place;
 mod recover;
 mod show;
@@ -19,7 +20,9 @@ use coracle_contract as contract;
 pub(super) use self::upgrade::{Upgrade, upgrade};
 use super::discards::Discards;
 use super::restore::links::warn_about_held_links;
-use super::{Failure, Global, console, links, members, placement, plugin, progress, rollback};
+use super::{
+    Failure, Global, availability, console, links, members, placement, plugin, progress, rollback,
+};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Fsm {
@@ -38,6 +41,10 @@ pub(super) enum Fsm {
     },
     /// Show the limits of an fsm, or change them while it runs
     Limits(Limits),
+    /// Stop an fsm's commands, timers and messages; it still answers queries
+    Pause(pause::Pause),
+    /// Let a paused fsm, such as a restored copy, run again
+    Resume(pause::Resume),
     /// Create, change, retry or resume a link on which an fsm sends messages to another fsm or a webhook
     Link(links::Link),
     /// Remove a link
@@ -239,10 +246,15 @@ impl Fsm {
         match self {
             Self::Create(create) => {
                 let info = create.run(&client).await?;
+                let is_paused =
+                    create.restores() && availability::report_pauses(&client, &[&info.name]).await;
                 if global.json() {
                     console::json(&info)
                 } else {
-                    show::print(&[info], |fsm| fsm.state.to_string())
+                    show::print(&[info], |fsm| match is_paused {
+                        true => availability::PAUSED.to_owned(),
+                        false => fsm.state.to_string(),
+                    })
                 }
             }
             Self::CreateMany(many) => many.run(&client, global).await,
@@ -250,6 +262,8 @@ impl Fsm {
             Self::List => show::list(&client, global).await,
             Self::Show { name } => show::show(&client, name, global).await,
             Self::Limits(limits) => limits.run(&client, global).await,
+            Self::Pause(pause) => pause.run(&client, global).await,
+            Self::Resume(resume) => resume.run(&client, global).await,
             Self::Link(link) => link.run(&client, global).await,
             Self::Unlink(unlink) => unlink.run(&client, global).await,
             Self::Links { name } => links::list(&client, name, global).await,

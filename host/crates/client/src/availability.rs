@@ -51,8 +51,11 @@ impl AvailabilityList {
 pub struct FsmAvailability {
     /// The name of the fsm.
     pub name: String,
-    /// Whether the fsm accepts commands.
+    /// Whether the fsm's replicas are able to accept commands. A pause does not affect this.
     pub availability: Availability,
+    /// Whether an operator has paused the fsm, so that it refuses new commands.
+    #[serde(default)]
+    pub paused: bool,
     /// A human-readable explanation. Absent if the fsm is `available`.
     pub reason: Option<String>,
     /// The nodes with voting replicas, including unreachable nodes but excluding witnesses.

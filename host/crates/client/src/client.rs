@@ -22,6 +22,7 @@ mod methods;
 mod native;
 pub(crate) mod operate;
 mod operations;
+pub(crate) mod pause;
 mod placement;
 mod pool;
 mod proxy;

@@ -91,6 +91,7 @@ pub use availability::{Availability, AvailabilityList, FsmAvailability, FsmCount
 pub use backups::{BackupOf, BackupRun, BackupSchedule, BackupStatus};
 pub use client::console::{ConsoleLink, CreateConsoleLink, WhoAmI};
 pub use client::operate::*;
+pub use client::pause::PauseSet;
 pub use client::slow::{SlowCommand, SlowCommands, SlowEntry};
 pub use client::{
     Applied, Called, Client, ClientBuilder, Consistency, EventStream, ExactClient, Fsm,
@@ -121,7 +122,7 @@ pub use key::random_key;
     reason = "exported for compatibility with the first release"
 )]
 pub use limit_overrides::LimitOverrides;
-pub use links::{FsmLinks, HookHosts, IncomingLink, LinkState, OutgoingLink, SetLink};
+pub use links::{FsmLinks, HookHosts, IncomingLink, LinkState, OutgoingLink, PausedEnd, SetLink};
 pub use members::{
     ChangeMember, ChangeParameters, CreateTicket, InvalidRole, MemberChange, MemberChanged,
     MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TicketCreated, TicketInfo, TicketList,

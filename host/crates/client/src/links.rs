@@ -102,6 +102,9 @@ pub struct OutgoingLink {
     /// Why the link is held (paused): the sender was `restored`, or the receiver `rejected` the link. Later releases
     /// may add reasons.
     pub hold_reason: Option<String>,
+    /// The fsm whose pause keeps messages in the queue. A paused receiver is noticed once a message waits for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<PausedEnd>,
     /// The number of messages awaiting an outcome.
     pub backlog: u64,
     /// The queue space that the backlog uses.
@@ -125,6 +128,17 @@ pub struct OutgoingLink {
     pub answers: u64,
     /// The number of answers whose callback has failed. These are included in `answers`.
     pub dormant_answers: u64,
+}
+
+/// The end of a link whose fsm is paused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum PausedEnd {
+    /// The sender is paused. The receiver may be paused too.
+    Sender,
+    /// The receiver is paused.
+    Receiver,
 }
 
 /// The receiver's view of a link.

@@ -25,6 +25,8 @@ pub mod exact_code {
     pub const FORGOTTEN: &str = "forgotten";
     /// The cluster cannot enable the feature `operations`, because a node is down or runs an earlier release.
     pub const NO_OPERATIONS: &str = "no-operations";
+    /// The fsm is paused, and takes no new commands until an operator resumes it.
+    pub const PAUSED: &str = "paused";
     /// A setting does not have the [`Expected`](crate::Expected) value.
     pub const SETTING_CHANGED: &str = "setting-changed";
 }

@@ -45,6 +45,9 @@ pub struct FsmToRestore {
     /// The options of the fsm's webhooks, by link name. They apply once a webhook is linked again.
     #[serde(default)]
     pub hooks: BTreeMap<String, HookOptions>,
+    /// Pause the fsm in the same step, so that none of the restored timers fires before the fsm is resumed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
 }
 
 impl FsmToRestore {
@@ -57,6 +60,7 @@ impl FsmToRestore {
             fresh: false,
             create: None,
             hooks: BTreeMap::new(),
+            paused: false,
         }
     }
 }

@@ -15,7 +15,8 @@
 //! PriorityDelivery:  like Delivery
 //! Link:              a LinkEntry in postcard
 //! Migration:         a MigrationEntry in postcard
-//! Operation:         an OperationEntry in postcard
+//! Operation:         an OperationEntry in postcard | u8 1 if its restore pauses the fsm
+//! SetPaused:         u8 1 to pause, or nothing to resume
 //! Recovery:          a RecoveryEntry in postcard
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8 | u8 1 if it fills indexes
@@ -94,6 +95,7 @@ const MIGRATION: u8 = 19;
 const OPERATION: u8 = 20;
 const RECOVERY: u8 = 21;
 const PRIORITY_DELIVERY: u8 = 22;
+const SET_PAUSED: u8 = 23;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -213,6 +215,8 @@ pub enum Body {
     Operation(OperationEntry),
     /// A step of a recovery. Requires the feature `operations`.
     Recovery(RecoveryEntry),
+    /// Pause or resume the fsm. Requires the cluster version 0.5.
+    SetPaused(bool),
 }
 
 impl Body {
@@ -262,6 +266,18 @@ impl Body {
                 fills_indexes: true,
                 ..
             }
+        )
+    }
+
+    /// Whether this entry pauses the fsm, or prepares a restore that does.
+    fn pauses(&self) -> bool {
+        matches!(
+            self,
+            Self::SetPaused(true)
+                | Self::Operation(OperationEntry {
+                    action: OperationAction::Prepare(Preparation::Restore { pauses: true, .. }),
+                    ..
+                })
         )
     }
 
@@ -551,6 +567,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::RewindWithHooks => REWIND_WITH_HOOKS,
         Body::CreateFrom { .. } => CREATE_FROM,
         Body::Start => START,
+        Body::SetPaused(_) => SET_PAUSED,
     };
     let mut out = Vec::with_capacity(HEADER_BYTES);
     put_head(&mut out, kind, time, seed);
@@ -582,9 +599,10 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         | Body::Export
         | Body::Rewind
         | Body::RewindWithHooks
+        | Body::SetPaused(_)
         | Body::Start => {}
     }
-    if body.fills_indexes() {
+    if body.fills_indexes() || body.pauses() {
         out.put_u8(1);
     }
     out.into()
@@ -708,7 +726,8 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         RECOVERY => Body::Recovery(reader.record()?),
         START => Body::Start,
         MIGRATION => Body::Migration(reader.record()?),
-        OPERATION => Body::Operation(reader.record()?),
+        OPERATION => Body::Operation(reader.operation()?),
+        SET_PAUSED => Body::SetPaused(reader.trailing_flag()),
         LINK => Body::Link(reader.record()?),
         DELIVERY | PRIORITY_DELIVERY => Body::Commands(Batch {
             has_priority: kind == PRIORITY_DELIVERY,

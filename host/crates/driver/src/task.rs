@@ -142,6 +142,8 @@ pub enum NotApplied {
         /// A description of the limit that was reached.
         reason: String,
     },
+    /// An operator has paused the fsm.
+    Paused,
     /// The disk is nearly full (docs/internals/design.md, "Low space").
     DiskFull,
     /// The leader has no memory for the state machine, or cannot afford to compile it now.

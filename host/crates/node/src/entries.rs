@@ -66,12 +66,14 @@ fn describe_body(body: Body) -> Content {
                 format!("(request to stop new messages on links, as operation {id})")
             }
             OperationAction::Prepare(Preparation::StayEmpty | Preparation::Freeze) => {
-                format!("(request to pause the fsm, as operation {id})")
+                format!("(request to freeze the fsm, as operation {id})")
             }
             OperationAction::Commit => format!("(operation {id} committed)"),
             OperationAction::Abort => format!("(operation {id} aborted)"),
         },
         Body::Recovery(_) => "(recovered from a surviving replica)".into(),
+        Body::SetPaused(true) => "(paused)".into(),
+        Body::SetPaused(false) => "(resumed)".into(),
         Body::Start => "(restored from a backup)".into(),
         Body::Activate(spec) => format!(
             "(request to activate plugin {}{})",

@@ -57,6 +57,7 @@ fn payloads() -> Vec<Vec<u8>> {
             fills_indexes: false,
         },
         Body::Start,
+        Body::SetPaused(true),
         Body::Epoch(2),
         Body::Retire,
         Body::Restore {

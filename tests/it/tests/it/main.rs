@@ -48,6 +48,7 @@ mod modes;
 mod observing;
 mod openapi;
 mod output;
+mod pauses;
 mod placement;
 mod placement_commands;
 mod probe;

@@ -1,6 +1,7 @@
 //! Tests links and webhooks on real nodes, using the balances of the `teller` plugin.
 
 mod hooks;
+mod pauses;
 mod queues;
 mod recovery;
 mod rights;

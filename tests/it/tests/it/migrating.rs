@@ -165,6 +165,7 @@ fn a_backup_of_a_log_that_begins_at_the_maximum_is_restored() {
     let last = put(&cluster, "kv");
     cluster.coracle_ok(&["backup", &saved]);
     cluster.coracle_ok(&["restore", &saved, "--fsm", "kv", "--as", "copy"]);
+    cluster.coracle_ok(&["fsm", "resume", "copy"]);
     assert!(put(&cluster, "copy") > last);
 }
 

@@ -54,6 +54,16 @@ fn runs_v2(cluster: &Cluster) -> bool {
     ok(cluster, "fsm show shop/depot").contains("weighing")
 }
 
+#[test]
+fn the_tables_of_a_paused_fsm_are_converted() {
+    let cluster = depot(1, MANY / 4);
+    ok(&cluster, "fsm pause shop/depot");
+    cluster.coracle_ok(&["upgrade", FSM, plugin("depot-v2").to_str().unwrap()]);
+    assert!(runs_v2(&cluster));
+    assert!(ok(&cluster, "fsm list").contains("paused"));
+    assert_parcels(&cluster, MANY / 4, 0);
+}
+
 fn status_when(cluster: &Cluster, is_wanted: impl Fn(&UpgradeStatus) -> bool) -> UpgradeStatus {
     eventually("the status of the upgrade", || {
         match cluster.run(cluster.client().upgrade_status(FSM)) {

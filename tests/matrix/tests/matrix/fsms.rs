@@ -18,6 +18,9 @@ pub(crate) const ROLLBACK_PLAN: &str = "rollback-plan";
 pub(crate) const RESTORE: &str = "restore";
 pub(crate) const UPLOAD: &str = "upload";
 pub(crate) const LIMITS: &str = "limits";
+pub(crate) const PAUSE: &str = "pause";
+/// The fsm that `Stage::move_on` pauses.
+pub(crate) const RESUME: &str = "resume";
 pub(crate) const PLACEMENT: &str = "placement";
 pub(crate) const REPLICAS: &str = "replicas";
 pub(crate) const REMOVAL: &str = "removal";
@@ -55,6 +58,8 @@ pub(crate) const BANKS: &[&str] = &[
     RESTORE,
     UPLOAD,
     LIMITS,
+    PAUSE,
+    RESUME,
     PLACEMENT,
     REPLICAS,
     REMOVAL,

@@ -171,6 +171,7 @@ impl Stage {
         let row = json!({"table": "notes", "key": "latest", "value": "text"});
         let stored = leader.apply(fsms::TABLES, LATEST, &format!("put {row}"));
         assert_eq!(stored.status, 200, "{}", stored.text());
+        leader.change(&format!("POST /v1/fsms/{}/pause", fsms::RESUME), &json!({}));
         let limits = json!({"limits": {"log_bytes": 1000}});
         leader.change(&format!("PATCH /v1/fsms/{}/limits", fsms::READS), &limits);
         // An upgrade may spend most of its timeout waiting for an unhealthy node. Repeating it is harmless here.

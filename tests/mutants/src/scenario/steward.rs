@@ -182,6 +182,7 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         catalog: None,
         migration: None,
         operation: None,
+        pause: Default::default(),
         mode: Default::default(),
     }
 }

@@ -188,6 +188,7 @@ impl ExactlyOnce {
             | Body::Recovery(_)
             | Body::Operation(_)
             | Body::Start
+            | Body::SetPaused(_)
             | Body::Link(_)
             | Body::Epoch(_)
             | Body::Restore { .. }

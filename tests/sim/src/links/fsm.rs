@@ -11,6 +11,7 @@ use coracle_driver::payload::{Body, encode_commands, encode_host};
 use coracle_driver::task::{Answer, Command, Outcome, Task, WaiterId};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, Term};
 
+use super::pauses::Pauses;
 use super::replica::{Log, Replica};
 use super::traffic::Origin;
 use super::{NODES, World};
@@ -23,6 +24,7 @@ pub(super) struct Fsm {
     /// The index of the last committed entry of an operation.
     last_operation: Index,
     pub(super) leader: usize,
+    pub(super) pauses: Pauses,
     pub(super) proposed: Vec<Proposed>,
     /// A replica that applies each entry at once and never fails. Its events feed the model, and all nodes must match
     /// it.
@@ -80,6 +82,7 @@ impl Fsm {
             term: 0,
             last_operation: 0,
             leader: 0,
+            pauses: Pauses::default(),
             proposed: Vec::new(),
             reference: replica(4),
             nodes: [0, 20].map(|freeze_entries| Node {
@@ -236,6 +239,7 @@ impl World {
             Proposed::Commands(_) => self.note_waiters(fsm, &answers),
             _ => {}
         }
+        self.check_pause(fsm, index)?;
         self.check_entry(fsm, index)?;
         self.follow_commit(fsm)
     }

@@ -47,6 +47,8 @@ pub enum Step {
     UnlinkIfEmpty(usize),
     /// All links of an fsm are held, although it has lost nothing.
     Hold(usize),
+    /// An operator pauses or resumes an fsm.
+    SetPaused(usize, bool),
     /// The leaders' relays pause for a backup.
     Pause,
     /// The backup takes a snapshot of an fsm.
@@ -162,7 +164,7 @@ impl StepParameters {
 
     fn fault(self, random: &mut Random) -> Step {
         let [fsm, node, link, _] = places(random);
-        match random.below(43) {
+        match random.below(47) {
             0..=5 => Step::Crash(fsm, node),
             6..=9 => Step::Sleep(fsm, node),
             10..=12 => Step::Checkpoint(fsm),
@@ -175,6 +177,7 @@ impl StepParameters {
             32..=34 if self.gives_up => Step::Unlink(link),
             35..=36 => Step::UnlinkIfEmpty(link),
             37 => Step::Expire,
+            38..=41 => Step::SetPaused(fsm, random.chance(400)),
             _ => Step::Elect(fsm, node),
         }
     }

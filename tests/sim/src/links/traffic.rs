@@ -9,10 +9,10 @@ use coracle_driver::payload::Body;
 use coracle_driver::task::{Answer, NotApplied};
 use coracle_proto::{Index, Instant, Term};
 
-use super::fsm::{Proposed, fsm_of};
+use super::fsm::{Fsm, Proposed, fsm_of};
 use super::hook::amount_of;
 use super::{FSMS, Luck, NODES, World};
-use crate::invariants::Check;
+use crate::invariants::{Check, violated};
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
@@ -31,6 +31,8 @@ pub(super) struct Origin {
     /// For an `Accept` that has stalled between the check of its generation and its proposal: the receiver's last
     /// index at the check. For an `End`: the index of the view on which the relay decided.
     checked_at: Option<Index>,
+    /// The relay has decided to send a message, although it knew that its fsm was paused.
+    ignores_pause: bool,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,8 @@ impl Traffic {
 
 impl World {
     pub(super) fn poll(&mut self, fsm: usize, node: usize) {
-        let it = &mut self.fsms[fsm].nodes[node];
+        let Fsm { nodes, pauses, .. } = &mut self.fsms[fsm];
+        let it = &mut nodes[node];
         let (Some((term, courier)), Some(view)) = (&mut it.courier, it.replica.view()) else {
             return;
         };
@@ -81,6 +84,7 @@ impl World {
                 fsm,
                 node,
                 term: *term,
+                ignores_pause: pauses.forbids(view.index, &action),
                 action: action.into(),
                 checked_at: is_end.then(|| view.position().index),
             };
@@ -124,6 +128,9 @@ impl World {
     }
 
     fn land(&mut self, (origin, flight): (Origin, Flight), luck: Luck) -> Check {
+        if origin.ignores_pause {
+            return violated("a paused fsm sends nothing", format!("{origin:?}"));
+        }
         let is_request = matches!(*origin.action, Action::Request { .. });
         let heard = match (flight, luck) {
             (Flight::Out, Luck::Fine | Luck::Doubled) => {

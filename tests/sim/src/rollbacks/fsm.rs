@@ -176,6 +176,7 @@ impl Log {
             replaced: last_of(Entry::has_upload).unwrap_or(installed),
             next_timer: (!last.is_dormant).then_some(last.due),
             upgraded: None,
+            pause: Default::default(),
         }
     }
 }

@@ -159,6 +159,7 @@ fn a_bank_over_links_keeps_every_invariant() {
         "answers refused",
         "answers unknown",
         "cuts restored",
+        "entries of paused fsms",
         "incoming messages deferred",
         "linked fsms asleep",
         "linked fsms upgraded",

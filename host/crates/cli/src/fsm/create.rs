@@ -74,6 +74,10 @@ enum Target {
 }
 
 impl Create {
+    pub(super) fn restores(&self) -> bool {
+        self.from_snapshot.is_some()
+    }
+
     pub(super) async fn run(&self, client: &Client) -> Result<FsmInfo, Failure> {
         let mut spec = self.properties.spec()?;
         check_fsm_name(&self.name).map_err(|e| Failure::usage(e.to_string()))?;

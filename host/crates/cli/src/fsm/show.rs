@@ -60,6 +60,9 @@ pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result
     print(std::slice::from_ref(&info), |fsm| {
         availability::state(&fetched, name, fsm.state)
     })?;
+    if found.paused {
+        console::message(&availability::pause_note(name));
+    }
     let placed = details
         .placement
         .as_ref()

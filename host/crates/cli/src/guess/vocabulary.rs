@@ -43,6 +43,8 @@ pub(super) const COMMAND_ALIASES: Table = &[
     ),
     (&["history"], "fsm history"),
     (&["limits"], "fsm limits"),
+    (&["pause", "fsm suspend"], "fsm pause"),
+    (&["resume", "unpause", "fsm unpause"], "fsm resume"),
     (&["fsm upgrade", "fsm update"], "upgrade"),
     (&["fsm bulk-create", "fsm batch-create"], "fsm create-many"),
     (&["moves"], "placement show"),

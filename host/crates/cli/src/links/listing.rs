@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coracle_client::{FsmLinks, IncomingLink, LinkState, OutgoingLink, StatusReport};
+use coracle_client::{FsmLinks, IncomingLink, LinkState, OutgoingLink, PausedEnd, StatusReport};
 use coracle_contract::printable;
 
 use crate::{console, times};
@@ -151,7 +151,15 @@ fn outgoing_notes(fsm: &str, link: &OutgoingLink) -> Vec<String> {
             outcomes.join(", ")
         )
     });
-    warnings.chain(reason).collect()
+    let paused = link.paused.map(|end| {
+        let end = if end == PausedEnd::Sender {
+            "sender"
+        } else {
+            "receiver"
+        };
+        format!("link {name} of {fsm}: its messages wait, because the {end} is paused")
+    });
+    warnings.chain(paused).chain(reason).collect()
 }
 
 fn resume_hint(fsm: &str, link: &str) -> String {

@@ -7,6 +7,7 @@ use coracle_backup::{Inventory, LinkRecord};
 use coracle_client::{
     BackupOf, Client, Code, FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, RestoreFsms,
 };
+use coracle_contract::printable;
 use coracle_driver::directory::tenant_of;
 use coracle_node::backup::links::linked_sets;
 use coracle_node::backup::saved::Saved;
@@ -17,7 +18,7 @@ use super::plan::{Job, Step, creation_request};
 use super::tenant_identity::TenantIds;
 use super::upload::Uploads;
 use super::{links, stepwise};
-use crate::{Failure, console};
+use crate::{Exit, Failure, console};
 
 /// Groups the jobs by their links in the backup. Fsms that were linked since then belong together too, because they
 /// may have exchanged messages.
@@ -155,6 +156,13 @@ impl CutRestorer<'_> {
         }
         match operation::restore(client, &request, bytes).await? {
             Attempt::Ended(operation) => record_outcome(cut, &operation)?,
+            Attempt::Unsupported(reason) if cut.iter().any(|job| job.is_copy()) => {
+                let message = format!(
+                    "the cluster cannot start a copy paused: {}",
+                    printable(&reason)
+                );
+                return Err(Failure::new(Exit::Conflict, message));
+            }
             Attempt::Unsupported(reason) => {
                 return stepwise::restore(client, saved, cut, self.uploads, &reason).await;
             }
@@ -169,6 +177,7 @@ impl CutRestorer<'_> {
         let mut target = FsmToRestore::new(job.fsm, self.uploads.digest_of(job));
         target.fresh = job.result != Step::Replaced;
         target.group = job.existing.as_ref().map(|fsm| fsm.group);
+        target.paused = job.is_copy();
         target.hooks = self.saved.hooks(job.saved_as);
         if job.result == Step::Created {
             let index = self.saved.index_above(job.saved.header.last.index)?;

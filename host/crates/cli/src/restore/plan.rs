@@ -48,6 +48,12 @@ impl Job<'_> {
         self.index.is_none() && matches!(self.result, Step::Created | Step::Filled | Step::Replaced)
     }
 
+    /// Returns whether the fsm gets another name than it has in the backup. A copy starts paused, because its overdue
+    /// timers could delete the data that it is restored for.
+    pub(super) fn is_copy(&self) -> bool {
+        self.fsm != self.saved_as
+    }
+
     pub(super) fn has_other_plugin(&self) -> bool {
         self.existing
             .as_ref()

@@ -19,7 +19,7 @@ use super::{links, operation};
 use crate::discards::Discards;
 use crate::failure::Exit;
 use crate::progress::{Progress, Unit};
-use crate::{Failure, Global, console, times};
+use crate::{Failure, Global, availability, console, times};
 
 /// The maximum number of fsms queried concurrently for the data that they would lose.
 const MAX_CONCURRENT_LOOKUPS: usize = 8;
@@ -28,7 +28,7 @@ const MAX_CONCURRENT_LOOKUPS: usize = 8;
 #[group(id = "running")]
 #[command(next_help_heading = "Into a running cluster")]
 pub(super) struct Options {
-    /// Restore the fsm selected by --fsm under this name
+    /// Restore the fsm selected by --fsm under this name; the copy is paused until `coracle fsm resume`
     #[arg(long = "as", value_name = "NAME", requires = "fsm")]
     pub(super) name: Option<String>,
     /// Overwrite the state of selected fsms that already exist; they keep their plugin, config and limits
@@ -111,6 +111,8 @@ impl Options {
             }
         }
         print_results(global, saved, &jobs)?;
+        let restored = jobs.iter().filter(|job| job.index.is_some());
+        availability::report_pauses(client, &Vec::from_iter(restored.map(|job| job.fsm))).await;
         report_failures(global, saved, failures)
     }
 

@@ -82,7 +82,9 @@ impl Operations {
             !operation.is_active(),
             "only an ended operation is archived"
         );
-        if let OperationKind::Restore { states, .. } = &mut operation.kind {
+        if let OperationKind::Restore { states, .. }
+        | OperationKind::RestoreAndPause { states, .. } = &mut operation.kind
+        {
             for state in states {
                 // Clear these fields, which can be large and are not needed to report the outcome.
                 state.ordered_hooks.clear();
@@ -134,7 +136,9 @@ impl Operations {
     /// The sender, name and size of each route that the restore in progress will write.
     pub(super) fn restored_links(&self, group: GroupId) -> impl Iterator<Item = (&str, &str, u64)> {
         let links = match self.lock_of(group).map(|operation| &operation.kind) {
-            Some(OperationKind::Restore { links, .. }) => links.as_slice(),
+            Some(
+                OperationKind::Restore { links, .. } | OperationKind::RestoreAndPause { links, .. },
+            ) => links.as_slice(),
             _ => &[],
         };
         links
@@ -197,7 +201,7 @@ impl DirectoryState {
     pub fn preparation(&self, id: OperationId, group: GroupId) -> Option<Preparation> {
         let operation = self.operations.get_active(id)?;
         Some(match &operation.kind {
-            OperationKind::Restore { .. } => {
+            OperationKind::Restore { .. } | OperationKind::RestoreAndPause { .. } => {
                 let state = operation.restore_of(group)?;
                 let sender = match state.target {
                     RestoreTarget::Halted { group: halted, .. } => halted,
@@ -210,6 +214,7 @@ impl DirectoryState {
                     spec: None,
                     unreserved_queues: BTreeSet::new(),
                     routes: self.routes(sender).outgoing,
+                    pauses: operation.pauses(group),
                 }
             }
             OperationKind::Unlink {

@@ -42,6 +42,7 @@ use super::stop::{GuestFailure, StepError, StopReason};
 use super::totals::Totals;
 use super::unloading;
 use super::verdict::Verdict;
+use crate::links::LinkView;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
 use crate::rollback::Rollback;
@@ -148,7 +149,7 @@ impl Applier {
         let next = self
             .replicated
             .host_state()
-            .filter(|_| !self.replicated.is_frozen())
+            .filter(|_| !self.replicated.is_frozen() && !self.replicated.pause().is_paused())
             .and_then(|state| state.timers().next());
         (next, self.totals.firings)
     }
@@ -252,6 +253,7 @@ impl Applier {
             rows: guest.base().and(self.row_monitor.summary()),
             catalog: guest.base().and(self.row_monitor.catalog()),
             operation: replicated.mark().cloned(),
+            pause: replicated.pause(),
             migration: guest.base().and(self.row_monitor.migration()),
         }
     }
@@ -267,10 +269,12 @@ impl Applier {
         published.publish_chain(&mut self.unpublished, commit, skipped);
         let events = self.replicated.host_state().map(HostState::events);
         published.feed().publish(self.group, self.applied(), events);
+        let is_paused = self.replicated.pause().is_paused();
         published.publish_links(
             self.replicated
                 .host_state()
-                .and_then(|state| state.link_view(self.applied())),
+                .and_then(|state| state.link_view(self.applied()))
+                .map(|view| LinkView { is_paused, ..view }),
         );
         // If an operation has frozen the fsm, refuse queries before publishing. Allow them again only after publishing,
         // so that no query sees a state that is being replaced.
@@ -546,6 +550,10 @@ impl Applier {
                 }
                 Verdict::DONE.into()
             }
+            Body::SetPaused(is_paused) => self
+                .replicated
+                .set_paused(*is_paused, environment.time)
+                .into(),
             Body::Skip { index } => self.finish_skip(position, environment.time, *index).into(),
             // `environment` has already moved the time back.
             Body::Rewind => Verdict::DONE.into(),

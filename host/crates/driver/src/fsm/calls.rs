@@ -112,6 +112,10 @@ impl CallApplier<'_> {
         selection: TimerSelection<'_>,
     ) -> Result<AppliedEntry, StopReason> {
         self.totals.firings += 1;
+        // The entry may have been proposed before the pause was applied. Its timers stay due.
+        if self.replicated.pause().is_paused() {
+            return Ok(AppliedEntry::default());
+        }
         let Some((host_state, spec)) = self.replicated.host_state().zip(self.replicated.spec())
         else {
             return Ok(AppliedEntry::default());

@@ -194,6 +194,7 @@ fn hash_verdict(hasher: &mut Hasher, verdict: &Verdict) {
         Verdict::Forgotten { .. } => hasher.update([9]),
         Verdict::Frozen => hasher.update([10]),
         Verdict::KeysFull { .. } => hasher.update([20]),
+        Verdict::Paused => hasher.update([23]),
     }
 }
 

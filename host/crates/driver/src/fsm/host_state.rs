@@ -160,6 +160,7 @@ impl HostState {
             index,
             links: self.links.clone()?,
             answers: self.timers.answers().clone(),
+            ..LinkView::default()
         })
     }
 

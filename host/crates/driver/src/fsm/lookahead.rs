@@ -132,6 +132,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         Body::Create(_)
         | Body::CreateFrom { .. }
         | Body::Start
+        | Body::SetPaused(_)
         | Body::Retire
         | Body::Skip { .. }
         | Body::Rewind

@@ -63,6 +63,7 @@ mod outbox;
 mod output_mark;
 mod overdue;
 mod participant;
+mod pause;
 mod plan;
 mod plugin_stats;
 mod quarantine;
@@ -114,6 +115,7 @@ pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,
 };
+pub use pause::Pause;
 pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
 pub use required_limits::RequiredLimits;
 pub use rerun::{CandidatePlugin, FinalDifferences, Rerun};

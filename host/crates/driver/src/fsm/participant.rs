@@ -71,6 +71,7 @@ impl Participant<'_> {
                 spec,
                 unreserved_queues,
                 routes,
+                pauses,
             } => {
                 // This entry may have aborted an earlier restore, which had dropped the instance.
                 let last = self.parts.replicated.applied();
@@ -82,6 +83,7 @@ impl Participant<'_> {
                 match spec.map(|spec| self.parts.stage(&spec, *image, *fills_indexes)) {
                     Ok(Ok(mut staged)) => {
                         staged.set_links(routes, unreserved_queues);
+                        staged.pauses |= *pauses;
                         *self.staged = Some(Box::new(staged));
                         MarkState::Frozen
                     }

@@ -22,6 +22,7 @@ use crate::task::Outcome;
 pub(super) enum AdmissionPolicy {
     /// No state machine runs, and every command gets this verdict.
     Closed(Verdict),
+    Paused,
     Suspended,
     /// Accepts commands up to this size in bytes.
     Open(u64),
@@ -66,6 +67,7 @@ impl AdmissionPolicy {
         match (self, known) {
             (Self::Closed(verdict), _) => Action::Respond(verdict.clone()),
             (_, Some(action)) => action,
+            (Self::Paused, None) => Action::Respond(Verdict::Paused),
             (Self::Suspended, None) => Action::Respond(Verdict::Suspended),
             (&Self::Open(limit), None) if bytes > limit => {
                 Action::Respond(Verdict::TooLarge { bytes, limit })

@@ -22,6 +22,7 @@ use super::key_archive::KeyArchive;
 use super::keys::{IdempotencyKeys, KeyedOutcome, Overflow};
 use super::label::Label;
 use super::options::{MAX_FAILURES, WorkerContext};
+use super::pause::Pause;
 use super::plan::{AdmissionPolicy, Plan, Verdicts};
 use super::plugin_stats::PluginStats;
 use super::runs::EntryResult;
@@ -307,6 +308,19 @@ impl ReplicatedState {
         self.mark().is_some_and(Mark::is_frozen)
     }
 
+    pub(super) fn pause(&self) -> Pause {
+        self.sessions.pause
+    }
+
+    /// Pauses or resumes the fsm at an entry with this time, and returns the entry's verdict.
+    pub(super) fn set_paused(&mut self, is_paused: bool, time: u64) -> Verdict {
+        if self.spec().is_none() {
+            return self.refusal();
+        }
+        self.sessions.pause.set(is_paused, time);
+        Verdict::DONE
+    }
+
     /// Whether this entry is the commit of the last operation.
     pub(super) fn is_committed_by(&self, body: &Body) -> bool {
         let Body::Operation(OperationEntry {
@@ -413,6 +427,7 @@ impl ReplicatedState {
         (self.phase, self.chain, self.host_state) = (Phase::Retired, Chain::new(), None);
         *self.archive_mut() = KeyArchive::default();
         self.sessions.mark = None;
+        self.sessions.pause = Pause::Never;
     }
 
     /// Advances the applied index without applying an entry.
@@ -444,6 +459,7 @@ impl ReplicatedState {
     pub(super) fn plan(&self, batch: &Batch) -> Result<Plan, StoreError> {
         let policy = match self.spec() {
             None => AdmissionPolicy::Closed(self.refusal()),
+            Some(_) if self.pause().is_paused() => AdmissionPolicy::Paused,
             Some(_) if self.failures >= MAX_FAILURES => AdmissionPolicy::Suspended,
             Some(spec) => AdmissionPolicy::Open(spec.limits.command_bytes),
         };
@@ -600,6 +616,7 @@ impl ReplicatedState {
     ) -> Option<ChainHead> {
         (self.applied, self.time) = (index, time);
         self.sessions.stats.count_calls(verdicts);
+        self.sessions.pause.follow_time(time);
         if link.is_checkpoint() {
             self.failures = 0;
             self.mark_used();

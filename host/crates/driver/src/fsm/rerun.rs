@@ -183,6 +183,7 @@ impl Rerun {
             | Body::Retire
             | Body::Rewind
             | Body::RewindWithHooks
+            | Body::SetPaused(_)
             | Body::Start => (Some(body), Some(body.clone())),
         };
         replayed.apply_to(&mut self.actual, actual)?;

@@ -51,8 +51,8 @@ impl Seed {
         Ok(header.reference(file.finish()?))
     }
 
-    /// Writes the first snapshot of an fsm, with the state, idempotency keys and timers of `saved`. Sessions and events
-    /// are dropped, and links are paused until an operator resumes them.
+    /// Writes the first snapshot of an fsm, with the state, idempotency keys, timers and pause of `saved`. Sessions and
+    /// events are dropped, and links are held until an operator resumes them.
     pub fn of_fsm(
         &self,
         saved: &mut dyn SnapshotReader,
@@ -63,6 +63,7 @@ impl Seed {
             read_header_and_sessions(saved)?;
         let mut sessions = Sessions::default();
         sessions.keys = saved_sessions.keys;
+        sessions.pause.set(saved_sessions.pause.is_paused(), 0);
         let mut header = self.header(old.spec);
         (header.image, header.rows) = (old.image, old.rows);
         header.keys = old.keys.for_another_log();

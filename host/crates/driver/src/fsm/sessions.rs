@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::dropped::LastDrop;
 use super::keys::{IdempotencyKeys, Key};
 use super::options::{MAX_SESSIONS, SESSION_BYTES, SESSION_OVERHEAD};
+use super::pause::Pause;
 use super::plugin_stats::PluginStats;
 use super::verdict::Verdict;
 use crate::Sequence;
@@ -32,6 +33,7 @@ pub(super) struct Sessions {
     /// The running plugin's statistics, which a restore also keeps.
     pub(super) stats: PluginStats,
     pub(super) last_drop: Option<LastDrop>,
+    pub(super) pause: Pause,
     by_id: BTreeMap<Key, Session>,
     /// All sessions by their last use.
     by_use: BTreeSet<(Index, Key)>,

@@ -16,6 +16,7 @@ use super::key_file::{read_archive, summary_of, unloadable};
 use super::keys::Overflow;
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
+use super::pause::Pause;
 use super::plugin_stats::PluginStats;
 use super::rows_file::read_rows;
 use super::sessions::{Record, Sessions};
@@ -199,6 +200,7 @@ pub(super) fn write_sessions(
     let mut records = label
         .chain(mark)
         .chain(sessions.stats.encode().map(Ok))
+        .chain(sessions.pause.encode().map(Ok))
         .chain(sessions.last_drop.map(LastDrop::encode).map(Ok))
         .chain(records)
         .chain(host_state)
@@ -302,6 +304,8 @@ pub(super) fn read_up_to_archive(
             sessions.mark = Some(mark);
         } else if is_past_keys && let Some(stats) = PluginStats::decode(record) {
             sessions.stats = stats;
+        } else if is_past_keys && let Some(pause) = Pause::decode(record) {
+            sessions.pause = pause;
         } else if is_past_keys && let Some(time) = LastDrop::decode(record) {
             sessions.last_drop = Some(time);
         } else if is_past_keys {

@@ -13,6 +13,7 @@ use coracle_proto::{Configuration, GroupId, Index};
 
 use super::chain::ChainHead;
 use super::host_state::TableStatus;
+use super::pause::Pause;
 use super::totals::Totals;
 use crate::divergence::Quarantine;
 use crate::operations::Mark;
@@ -122,6 +123,8 @@ pub struct WorkerStatus {
     pub migration: Option<Arc<MigrationStatus>>,
     /// The last operation in its log.
     pub operation: Option<Mark>,
+    /// Whether an operator has paused the fsm.
+    pub pause: Pause,
 }
 
 impl WorkerStatus {

@@ -35,6 +35,8 @@ pub(super) struct Upload {
     header: SnapshotHeader,
     reader: Box<dyn SnapshotReader>,
     first_archived: Overread,
+    /// Whether the fsm was paused when it was saved. Known once the session section is read.
+    pub(super) was_paused: bool,
 }
 
 impl Upload {
@@ -58,6 +60,7 @@ impl Upload {
             header,
             reader,
             first_archived: Overread::new(),
+            was_paused: false,
         })
     }
 
@@ -80,6 +83,7 @@ impl Upload {
             )),
             ((sessions, host_state), rest) => {
                 self.first_archived = rest;
+                self.was_paused = sessions.pause.is_paused();
                 Ok((sessions.keys, host_state))
             }
         }

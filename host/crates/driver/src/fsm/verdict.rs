@@ -46,6 +46,8 @@ pub(super) enum Verdict {
     Frozen,
     /// The command has a new idempotency key, and the archived keys exceed this limit.
     KeysFull { limit: u64 },
+    /// An operator has paused the fsm.
+    Paused,
 }
 
 impl Verdict {
@@ -65,6 +67,7 @@ impl Verdict {
                 | Self::NotRunning
                 | Self::Retired
                 | Self::Frozen
+                | Self::Paused
         )
     }
 
@@ -144,6 +147,7 @@ impl Verdict {
             Self::Forgotten { below } => Answer::Forgotten { below: *below },
             Self::NotRunning => unavailable("the state machine is not running"),
             Self::Frozen => unavailable(FROZEN),
+            Self::Paused => Answer::NotApplied(NotApplied::Paused),
             Self::Retired => unavailable("the fsm is retired"),
         }
     }

@@ -52,6 +52,8 @@ pub struct LinkView {
     pub links: Links,
     /// The pending answers by the name of their link, which may be closed by now.
     pub answers: BTreeMap<String, PendingAnswers>,
+    /// Whether the fsm is paused, and must send no message.
+    pub is_paused: bool,
 }
 
 impl LinkView {

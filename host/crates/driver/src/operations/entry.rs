@@ -48,6 +48,10 @@ pub enum Preparation {
         unreserved_queues: BTreeSet<String>,
         /// The fsm's routes. If it has no state yet, they get held queues, so that none opens as a new link.
         routes: BTreeMap<String, Route>,
+        /// The commit also pauses the fsm. The [payload](crate::payload) stores this after the entry. Requires the
+        /// cluster version 0.5.
+        #[serde(skip)]
+        pauses: bool,
     },
     /// Makes sends on these links wait. The commit closes their queues.
     Seal {

@@ -168,6 +168,50 @@ fn reasons_have_their_golden_bytes() {
 }
 
 #[test]
+fn a_pause_and_a_restore_that_pauses_have_their_golden_bytes() {
+    let target = RestoreTarget::Existing {
+        group: GroupId(9),
+        fresh: false,
+    };
+    let state = RestoreState {
+        image: IMAGE,
+        target,
+        ordered_hooks: [].into(),
+    };
+    check(
+        "golden/operation-kind-pause.v1.hex",
+        &[(
+            "restore-and-pause",
+            OperationKind::restore(vec![state], Vec::new(), [0].into()),
+        )],
+        |kind| postcard::to_stdvec(kind).unwrap(),
+        |bytes| postcard::from_bytes(bytes).unwrap(),
+    );
+    let action = OperationAction::Prepare(Preparation::Restore {
+        image: IMAGE,
+        fresh: true,
+        fills_indexes: false,
+        spec: None,
+        unreserved_queues: [].into(),
+        routes: [].into(),
+        pauses: true,
+    });
+    check(
+        "golden/payload-pause.v1.hex",
+        &[
+            ("pause", Body::SetPaused(true)),
+            ("resume", Body::SetPaused(false)),
+            (
+                "restore",
+                Body::Operation(OperationEntry { id: 300, action }),
+            ),
+        ],
+        |body| encode_host(7, [1; 32], body).to_vec(),
+        |bytes| decode(&bytes.to_vec().into()).unwrap().body,
+    );
+}
+
+#[test]
 fn entries_have_their_golden_bytes_and_name_their_upload() {
     let spec = MachineSpec {
         plugin: Digest([7; 32]),
@@ -193,6 +237,7 @@ fn entries_have_their_golden_bytes_and_name_their_upload() {
             },
         )]
         .into(),
+        pauses: false,
     };
     let seal = Preparation::Seal {
         links: [("out".into(), 7)].into(),

@@ -106,7 +106,8 @@ impl Operation {
     /// The members of a restore with their states. Other kinds have none.
     pub fn restores(&self) -> impl Iterator<Item = (&Member, &RestoreState)> {
         let states = match &self.kind {
-            OperationKind::Restore { states, .. } => states.as_slice(),
+            OperationKind::Restore { states, .. }
+            | OperationKind::RestoreAndPause { states, .. } => states.as_slice(),
             _ => &[],
         };
         self.members.iter().zip(states)
@@ -116,6 +117,17 @@ impl Operation {
     pub fn restore_of(&self, group: GroupId) -> Option<&RestoreState> {
         self.restores()
             .find_map(|(member, state)| (member.group == Some(group)).then_some(state))
+    }
+
+    /// Whether this operation pauses a group when it restores the group's state.
+    pub fn pauses(&self, group: GroupId) -> bool {
+        let OperationKind::RestoreAndPause { paused, .. } = &self.kind else {
+            return false;
+        };
+        let mut members = paused
+            .iter()
+            .filter_map(|position| self.members.get(*position));
+        members.any(|member| member.group == Some(group))
     }
 
     pub(crate) fn set_state(&mut self, group: GroupId, state: MemberState) {

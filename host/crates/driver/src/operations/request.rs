@@ -3,7 +3,7 @@
 //! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
 //! *members*. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
@@ -87,13 +87,37 @@ pub enum OperationKind {
     },
     /// Removes an fsm if it still waits for its first state.
     CancelRestore { group: GroupId },
+    /// Like [`Restore`](Self::Restore), and pauses some of the fsms in the entries that install their states. Requires
+    /// the cluster version 0.5.
+    RestoreAndPause {
+        states: Vec<RestoreState>,
+        links: Vec<RestoreLink>,
+        /// The positions of those fsms in `states`.
+        paused: BTreeSet<usize>,
+    },
 }
 
 impl OperationKind {
+    /// Returns a restore that pauses the fsms at these positions of `states`, if any.
+    pub fn restore(
+        states: Vec<RestoreState>,
+        links: Vec<RestoreLink>,
+        paused: BTreeSet<usize>,
+    ) -> Self {
+        match paused.is_empty() {
+            true => Self::Restore { states, links },
+            false => Self::RestoreAndPause {
+                states,
+                links,
+                paused,
+            },
+        }
+    }
+
     /// The name that users see.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Restore { .. } => "restore",
+            Self::Restore { .. } | Self::RestoreAndPause { .. } => "restore",
             Self::Unlink { .. } => "unlink",
             Self::Remove { .. } => "remove",
             Self::CancelRestore { .. } => "cancel-restore",

@@ -8,6 +8,7 @@ use super::{
     PAYLOAD_VERSION, PayloadError, RunHeader, STAMPED_VERSION,
 };
 use crate::Sequence;
+use crate::operations::{OperationAction, OperationEntry, Preparation};
 
 pub(super) struct Reader<'a> {
     data: &'a [u8],
@@ -157,6 +158,14 @@ impl<'a> Reader<'a> {
         let is_set = self.data.get(self.at..) == Some(&[1]);
         self.at += usize::from(is_set);
         is_set
+    }
+
+    pub(super) fn operation(&mut self) -> Result<OperationEntry, PayloadError> {
+        let mut entry: OperationEntry = self.record()?;
+        if let OperationAction::Prepare(Preparation::Restore { pauses, .. }) = &mut entry.action {
+            *pauses = self.trailing_flag();
+        }
+        Ok(entry)
     }
 
     pub(super) fn founders(&mut self) -> Result<Vec<NodeId>, PayloadError> {

@@ -147,7 +147,11 @@ impl Probations {
             if monitor.has_task || directory.lock_of(*group).is_some() {
                 return None;
             }
-            let end = add_millis(monitor.start_time(now, upgrade), terms.duration_ms);
+            // A paused fsm does not exercise its plugin, so the period starts again when the fsm resumes.
+            let start = monitor
+                .start_time(now, upgrade)
+                .max(replica.pause.resumed_at());
+            let end = add_millis(start, terms.duration_ms);
             let duty = monitor.stage.poll(now, end, (upgrade, terms), &replica)?;
             monitor.has_task = true;
             Some(ProbationTask {
@@ -222,7 +226,11 @@ impl Stage {
         // After an outage, timers that were due during the probation must fire before it can pass.
         let has_due_timer = replica.next_timer.is_some_and(|due| due <= end);
         match self {
-            Self::Watching | Self::Confirmed if now.time < end || has_due_timer => None,
+            Self::Watching | Self::Confirmed if now.time < end || replica.pause.is_paused() => {
+                *self = Self::Watching;
+                None
+            }
+            Self::Watching | Self::Confirmed if has_due_timer => None,
             Self::Watching => Some(ProbationTaskKind::Confirm),
             Self::Confirmed => Some(ProbationTaskKind::End(ProbationEnd::Passed)),
             Self::Broken {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle_contract::Digest;
 use coracle_proto::Index;
 
-use crate::fsm::WorkerStatus;
+use crate::fsm::{Pause, WorkerStatus};
 
 /// The current time on a node's wall clock and monotonic clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +33,7 @@ pub struct Replica {
     pub next_timer: Option<u64>,
     /// The time of the entry of the last upgrade, if the log here has that.
     pub upgraded: Option<u64>,
+    pub pause: Pause,
 }
 
 impl Replica {
@@ -50,6 +51,7 @@ impl Replica {
             replaced: totals.replaced,
             next_timer: status.tables.as_ref().and_then(|tables| tables.timers.next),
             upgraded: None,
+            pause: status.pause,
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::directory::{
     ProbationEnd, Release, Revision, RevisionKind,
 };
 use crate::features::Feature;
+use crate::fsm::Pause;
 use crate::payload::{Attachment, Body};
 
 const GROUP: GroupId = GroupId(9);
@@ -40,6 +41,7 @@ const LEADER: Replica = Replica {
     upgraded: None,
     replaced: 0,
     next_timer: None,
+    pause: Pause::Never,
 };
 
 const FOLLOWER: Replica = Replica {
@@ -223,6 +225,22 @@ fn a_probation_passes_only_when_all_that_was_due_within_it_is_applied() {
         }
         assert_eq!(errand(&mut probations, 161, caught_up).unwrap().duty, duty);
     }
+}
+
+#[test]
+fn a_probation_does_not_pass_during_a_pause_and_starts_again_after_it() {
+    let with = |pause| Replica { pause, ..LEADER };
+    let mut probations = Probations::default();
+    let confirm = errand(&mut probations, 160, LEADER).unwrap();
+    probations.done(at(160), &confirm, Ok(()));
+
+    assert_eq!(errand(&mut probations, 999, with(Pause::Paused)), None);
+
+    let resumed = with(Pause::Resumed(1000 * SECOND));
+    let duties =
+        [1059, 1060].map(|seconds| errand(&mut probations, seconds, resumed).map(|task| task.duty));
+    assert_eq!(duties, [None, Some(ProbationTaskKind::Confirm)]);
+    assert_eq!(first_duty(1059, resumed), None, "a new leader");
 }
 
 #[test]

@@ -54,6 +54,7 @@ mod openapi;
 mod operation;
 mod page;
 mod parts;
+mod pause;
 mod placement;
 mod plugin;
 mod queries;
@@ -118,6 +119,7 @@ const DESCRIPTION: &str = "/openapi.json";
 fn operations() -> Vec<Operation> {
     let parts = [
         fsm::operations(),
+        pause::operations(),
         history::operations(),
         methods::operations(),
         inspection::operations(),

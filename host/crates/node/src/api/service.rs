@@ -10,10 +10,10 @@ use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Checked, ClusterVersionInfo, Code, ConfigChange, ConfigChanged, ConfigView,
     Consistency, CreateFsm, DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, FsmRecovery,
-    Health, Leaders, Leadership, LimitsSet, PluginInfo, Probation, QueryOptions, Releases, Removed,
-    Rollback, RollbackPlan, RolledBack, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
-    Staging, StatusReport, TakeSnapshot, Trust, Trusted, UpgradePlan, UpgradeStatus, Upgraded,
-    Version, Way,
+    Health, Leaders, Leadership, LimitsSet, PauseSet, PluginInfo, Probation, QueryOptions,
+    Releases, Removed, Rollback, RollbackPlan, RolledBack, SessionId, SignPlugin, Skip, Skipped,
+    Snapshotted, Spread, Staging, StatusReport, TakeSnapshot, Trust, Trusted, UpgradePlan,
+    UpgradeStatus, Upgraded, Version, Way,
 };
 use tokio::time::Instant;
 
@@ -481,6 +481,16 @@ pub trait Service:
         limits: BTreeMap<String, u64>,
         deadline: Instant,
     ) -> Future<LimitsSet> {
+        not_served()
+    }
+
+    /// Pauses or resumes an fsm, and waits until that has taken effect.
+    fn set_paused(
+        self: Arc<Self>,
+        name: String,
+        is_paused: bool,
+        deadline: Instant,
+    ) -> Future<PauseSet> {
         not_served()
     }
 

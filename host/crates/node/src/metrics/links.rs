@@ -3,7 +3,7 @@
 //! A *link* is a queue on which an fsm sends messages to one receiver. Its *backlog* is the messages whose delivery
 //! result is not known yet.
 
-use coracle_client::{FsmLinks, LinkState, OutgoingLink};
+use coracle_client::{FsmLinks, LinkState, OutgoingLink, PausedEnd};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -34,13 +34,15 @@ const GAUGES: [(&str, &str, Fold); 7] = [
     ),
     (
         "link_backlog_age_seconds",
-        "Age of the oldest message in the backlog",
-        |oldest, link| oldest.max(link.age_ms.unwrap_or(0) / 1000),
+        "Age of the oldest message in the backlog; 0 while the sender or the receiver is paused",
+        |oldest, link| {
+            oldest.max(link.age_ms.filter(|_| link.paused.is_none()).unwrap_or(0) / 1000)
+        },
     ),
     (
         "link_full",
         "1 while commands wait for space in the queue",
-        |any, link| any | u64::from(link.full),
+        |any, link| any | u64::from(link.full && link.paused != Some(PausedEnd::Sender)),
     ),
     (
         "link_held",
@@ -50,7 +52,7 @@ const GAUGES: [(&str, &str, Fold); 7] = [
     (
         "link_failing",
         "1 if the last delivery attempt failed",
-        |any, link| any | u64::from(link.last_error.is_some()),
+        |any, link| any | u64::from(link.last_error.is_some() && link.paused.is_none()),
     ),
     (
         "link_dormant_answers",

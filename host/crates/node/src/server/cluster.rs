@@ -184,7 +184,9 @@ impl ClusterView {
     pub(super) fn set_worker(&self, group: GroupId, status: Arc<WorkerStatus>) {
         let before = self.workers.set(group, &status);
         if before.is_some_and(|before| {
-            before.state != status.state || before.operation != status.operation
+            before.state != status.state
+                || before.operation != status.operation
+                || before.pause != status.pause
         }) {
             self.mark_group_changed(group);
         }

@@ -11,6 +11,7 @@ pub(super) mod group_locks;
 pub(super) mod histories;
 pub(super) mod lifecycle;
 pub(super) mod migrations;
+pub(super) mod pauses;
 pub(super) mod plans;
 pub(super) mod probations;
 pub(super) mod replays;

@@ -11,6 +11,7 @@ mod limits;
 mod links;
 mod lost;
 mod operations;
+mod paused;
 mod placement;
 mod progress;
 pub(super) mod scrape;
@@ -98,6 +99,9 @@ pub(crate) struct Report {
     unfilled: BTreeSet<u64>,
     /// The groups that the node leads and that have dormant timers.
     dormant: BTreeSet<u64>,
+    /// See [`Monitor::reports_pause`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    paused: BTreeSet<u64>,
     at_limits: LimitFindings,
     /// The link problems of the fsms that the node leads.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -307,6 +311,7 @@ impl Monitor {
             || self.fsms.export_problem(group).is_some()
             || self.leads_with_dormant_timers(group)
             || status.is_frozen()
+            || status.pause.is_paused()
             || self.has_dropped_work(&status)
             || self.leads_misplaced(directory, fsm)
             || !LimitFindings::among([(name, fsm)], &self.cluster, &self.fsms).is_empty()
@@ -503,6 +508,7 @@ impl Monitor {
                     && status.is_some_and(|status| self.cluster.awaits_restore(&status))
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
+            paused: those(&|group| self.reports_pause(group)),
             at_limits: LimitFindings::among(suspects.fsms(), &self.cluster, &self.fsms),
             links: links::findings(linked.into_iter(), &locked),
             is_short: self.eligibility.has(Unfit::Disk),
@@ -575,6 +581,7 @@ impl Monitor {
         limits::add(&mut health, &survey);
         links::add(&mut health, &survey);
         WorkProblems::of(&directory, &survey).add_to(&mut health);
+        paused::add(&mut health, &directory, &survey);
         placement::add(&mut health, &directory, &survey);
         backups::add(&mut health, &directory, now);
         health.findings.extend(self.advice(&directory, &nodes));

@@ -243,6 +243,7 @@ async fn execute(services: &Services, from: NodeId, call: Call) -> Result<CallRe
         RemoveFsm(request) => services.lifecycle.remove_here(request, deadline).await?,
         Upgrade(request) => services.upgrades.upgrade_here(request, deadline).await?,
         SetLimits(request) => services.upgrades.limit_here(request, deadline).await?,
+        SetPaused(request) => services.pauses.set_here(request, deadline).await?,
         Checkpoint(request) => services.checkpoints.checkpoint_here(request.group, deadline).await?,
         Export(request) => services.checkpoints.export_here(request.group, deadline).await?,
         Restore(request) => services.restores.restore_here(request, deadline).await?,

@@ -27,7 +27,7 @@ use coracle_client::{
     FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, UpgradeStatus, Way,
 };
 use coracle_client::{FsmRecovery, FsmTimers, SlowCommands};
-use coracle_client::{OperationInfo, OperationList, RestoreFsms};
+use coracle_client::{OperationInfo, OperationList, PauseSet, RestoreFsms};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
 use coracle_driver::directory::{AuditedOperation, Scope};
@@ -129,6 +129,8 @@ impl Service for Services {
         fn snapshot(
             name: String, wanted: TakeSnapshot, force: bool, deadline: Instant
         ) -> Checked<Snapshotted> = checkpoints.take(name, wanted, force, deadline);
+        fn set_paused(name: String, is_paused: bool, deadline: Instant) -> PauseSet
+            = pauses.set(&name, is_paused, deadline);
         fn skip(name: String, skip: Skip, deadline: Instant) -> Skipped
             = skips.skip(name, skip, deadline);
         fn plan_fsm_recovery(name: String, deadline: Instant) -> FsmRecovery

@@ -28,6 +28,7 @@ use crate::server::deploy::lifecycle::Lifecycle;
 use crate::server::deploy::migrations::Migrations;
 use crate::server::deploy::migrations::backfill::Backfills;
 use crate::server::deploy::migrations::status::UpgradeTracker;
+use crate::server::deploy::pauses::Pauses;
 use crate::server::deploy::plans::Plans;
 use crate::server::deploy::replays::Replays;
 use crate::server::deploy::restore_requests::RestoreRequests;
@@ -112,6 +113,7 @@ pub(crate) struct Services {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) checkpoints: Arc<Checkpoints>,
+    pub(crate) pauses: Arc<Pauses>,
     pub(crate) upgrades: Arc<Upgrades>,
     pub(crate) migrations: Arc<Migrations>,
     pub(crate) backfills: Arc<Backfills>,
@@ -235,6 +237,7 @@ impl Services {
             starts,
             creator,
             upgrades: Upgrades::new(&parts, &features, &revisions, &verifier, &plans, online),
+            pauses: Pauses::new(&parts, &features),
             backfills: Backfills::new(&parts, &throttle, &locks, &migrations),
             migrations,
             upgrade_tracker,

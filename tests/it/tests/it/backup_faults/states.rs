@@ -14,6 +14,7 @@ fn round_trip(old: &Cluster, change: &str, check: impl Fn(&Cluster, &str)) -> St
     ok(old, "backup saved");
     ok(old, &format!("apply it {change}"));
     ok(old, "restore saved --fsm it --as copy");
+    ok(old, "fsm resume copy");
     ok(old, "restore saved --replace");
     let (new, _) = Cluster::restore(&[old.folder().join("saved").to_str().unwrap()]);
     for (cluster, fsm) in [(old, "it"), (old, "copy"), (&new, "it")] {

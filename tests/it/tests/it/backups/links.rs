@@ -171,6 +171,7 @@ fn a_copy_and_one_side_are_held() {
         &said(&cluster, "restore saved --fsm bank --as copy"),
         "link savings of copy is held",
     );
+    ok(&cluster, "fsm resume copy");
     ok(&cluster, &TRANSFER.replace("bank", "copy"));
     has(&refused(&cluster, "fsm link copy savings --resend"), "--to");
     check_money(&cluster);

@@ -88,6 +88,7 @@ fn an_fsm_serves_nothing_until_an_interrupted_restore_is_repeated() {
 
     let repeated = json(&cluster, "restore saved --fsm probe --as copy");
     assert_eq!(repeated["fsms"][0]["result"], "filled");
+    ok(&cluster, "fsm resume copy");
     eventually("one more start than the backup has had", || {
         let state = ok(&cluster, "call copy state");
         state.contains(r#""starts":2"#).then_some(()).ok_or(state)
@@ -109,6 +110,7 @@ fn a_replacement_says_what_it_overwrites_and_a_hint_names_one_fsm() {
     }
     ok(&cluster, "backup saved");
     ok(&cluster, "restore saved --fsm one --as copy");
+    ok(&cluster, "fsm resume copy");
     ok(&cluster, "apply copy put a 1");
     for (line, hint) in [
         ("restore saved", "`--fsm NAME --replace`"),

@@ -25,6 +25,8 @@ pub(super) const ROWS: &[Row] = &[
     row("PUT /v1/fsms/{fsm}/placement", "on one node", fsms::PLACEMENT, TheCluster, place),
     row("PUT /v1/fsms/{fsm}/replicas", "on every node", fsms::REPLICAS, TheCluster, set_replicas),
     row("PATCH /v1/fsms/{fsm}/limits", "one limit", fsms::LIMITS, TheCluster, limit),
+    row("POST /v1/fsms/{fsm}/pause", "a running fsm", fsms::PAUSE, TheCluster, set_paused),
+    row("POST /v1/fsms/{fsm}/resume", "a paused fsm", fsms::RESUME, TheCluster, set_paused),
     row("POST /v1/fsms/{fsm}/upgrade", "verified", fsms::UPGRADE, ItsState, upgrade),
     row("POST /v1/fsms/{fsm}/upgrade/plan", "one more field", fsms::UPGRADE_PLAN, ItsState, plan_upgrade),
     row("DELETE /v1/fsms/{fsm}/upgrade", "none is pending", fsms::UPGRADE_PLAN, TheCluster, cancel_upgrade),
@@ -195,6 +197,15 @@ fn set_replicas(trial: &Trial<'_>) -> Vec<Answer> {
     send(trial, &json!({"replicas": 3}))
         .makes_true(is_set)
         .into()
+}
+
+fn set_paused(trial: &Trial<'_>) -> Vec<Answer> {
+    let fsm = trial.row.fsm;
+    let is_set = move |leader: &Leader| {
+        leader.get(&format!("/v1/availability?fsm={fsm}"))["fsms"][0]["paused"]
+            == (fsm == fsms::PAUSE)
+    };
+    trial.send(&trial.request()).makes_true(is_set).into()
 }
 
 fn limit(trial: &Trial<'_>) -> Vec<Answer> {

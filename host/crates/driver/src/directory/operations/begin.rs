@@ -26,7 +26,10 @@ impl<'a> MemberSelector<'a> {
 
     pub(super) fn members_for(&self, kind: &OperationKind) -> Result<Vec<Member>, Refusal> {
         match kind {
-            OperationKind::Restore { states, links } => self.members_of_restore(states, links),
+            OperationKind::Restore { states, links }
+            | OperationKind::RestoreAndPause { states, links, .. } => {
+                self.members_of_restore(states, links)
+            }
             OperationKind::Unlink {
                 sender,
                 link,
@@ -164,7 +167,9 @@ impl<'a> MemberSelector<'a> {
 ///
 /// A repeated restore may find an fsm that its first attempt has created, or choose other nodes for it.
 pub(super) fn has_same_subject(earlier: &Operation, kind: &OperationKind) -> bool {
-    let OperationKind::Restore { states, .. } = kind else {
+    let (OperationKind::Restore { states, .. } | OperationKind::RestoreAndPause { states, .. }) =
+        kind
+    else {
         return earlier.kind == *kind;
     };
     !states.is_empty()

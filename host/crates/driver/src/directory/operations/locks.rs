@@ -92,7 +92,8 @@ impl Operations {
                 group,
                 is_lost: true,
             } => vec![*group],
-            OperationKind::Restore { states, .. } => states
+            OperationKind::Restore { states, .. }
+            | OperationKind::RestoreAndPause { states, .. } => states
                 .iter()
                 .filter_map(|state| match state.target {
                     RestoreTarget::Halted { group, .. } if is_committed(group) => Some(group),

@@ -164,7 +164,9 @@ impl<'a> Restorer<'a> {
 
 pub(super) fn links_of(operation: &Operation) -> &[RestoreLink] {
     match &operation.kind {
-        OperationKind::Restore { links, .. } => links,
+        OperationKind::Restore { links, .. } | OperationKind::RestoreAndPause { links, .. } => {
+            links
+        }
         _ => &[],
     }
 }

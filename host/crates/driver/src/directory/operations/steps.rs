@@ -165,7 +165,9 @@ impl<'a> Coordinator<'a> {
     /// Makes the directory's own changes, in the entry that commits the operation.
     fn decide(&mut self, now: (Index, u64), operation: &mut Operation) -> Result<(), Refusal> {
         match operation.kind {
-            OperationKind::Restore { .. } => Restorer::new(self.state).commit(now, operation)?,
+            OperationKind::Restore { .. } | OperationKind::RestoreAndPause { .. } => {
+                Restorer::new(self.state).commit(now, operation)?
+            }
             OperationKind::Unlink {
                 sender, ref link, ..
             } => self.state.links.remove(sender, link),

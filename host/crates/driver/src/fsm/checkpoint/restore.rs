@@ -1,7 +1,8 @@
 //! Restores an upload in two steps. Staging does everything that the guest can refuse, and installing writes the
 //! snapshot.
 //!
-//! The state, timers, links and idempotency keys are replaced. The plugin, config and limits stay.
+//! The state, timers, links and idempotency keys are replaced. The plugin, config, limits and pause
+//! stay. An fsm that has no state yet starts paused if the upload was saved during a pause.
 //!
 //! A *guest* is a running instance of a plugin.
 
@@ -36,6 +37,8 @@ pub(in crate::fsm) struct Staged {
     /// The environment in which the guest loaded the state.
     pub(in crate::fsm) environment: Environment,
     pub(in crate::fsm) fills_indexes: bool,
+    /// Whether installing the state also pauses the fsm.
+    pub(in crate::fsm) pauses: bool,
     unreserved_queues: BTreeSet<String>,
     upload: Digest,
     host: HostPart,
@@ -100,7 +103,11 @@ impl Checkpoint<'_> {
         fills_indexes: bool,
     ) -> Result<Staged, StepError> {
         if self.replicated.spec().is_some() {
-            return self.load(spec, upload, fills_indexes);
+            let staged = self.load(spec, upload, fills_indexes)?;
+            return Ok(Staged {
+                pauses: false,
+                ..staged
+            });
         }
         let empty = self.replicated.clone();
         // Start an instance to find out whether the plugin has methods and is imaged.
@@ -137,6 +144,7 @@ impl Checkpoint<'_> {
             host_state,
         };
         self.check_host_part(&host)?;
+        let pauses = upload.was_paused && self.replicated.version() >= ClusterVersion::V0_5;
         let is_imaged = self.guest.mode() != Mode::Logical;
         let machines = &*self.context.machines;
         let mut rows = upload.rows(machines, spec)?;
@@ -161,6 +169,7 @@ impl Checkpoint<'_> {
         Ok(Staged {
             environment: *self.environment,
             fills_indexes,
+            pauses,
             unreserved_queues: BTreeSet::new(),
             upload: digest,
             host,
@@ -261,6 +270,9 @@ impl Checkpoint<'_> {
         mark: Option<Mark>,
     ) -> Result<ChainLink, StepError> {
         let (spec, mut next) = (&staged.host.spec, self.replicated_after(&staged.host));
+        if staged.pauses {
+            next.set_paused(true, self.environment.time);
+        }
         if let Some(mark) = mark {
             next.set_mark(mark);
         }

@@ -13,6 +13,7 @@ mod methods;
 mod model;
 mod operations;
 mod overdue;
+mod pauses;
 mod quarantines;
 mod queries;
 mod random;

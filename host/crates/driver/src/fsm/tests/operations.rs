@@ -30,6 +30,7 @@ fn restore(upload: &SnapshotRef, fresh: bool, spec: Option<MachineSpec>) -> Oper
         spec: spec.map(Box::new),
         unreserved_queues: BTreeSet::new(),
         routes: [].into(),
+        pauses: false,
     })
 }
 

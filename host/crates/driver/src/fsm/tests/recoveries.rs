@@ -71,6 +71,7 @@ fn a_replica_that_had_prepared_a_committed_restore_installs_it() {
         spec: None,
         unreserved_queues: BTreeSet::new(),
         routes: [].into(),
+        pauses: false,
     })));
 
     recover_after_restore(&mut rig);

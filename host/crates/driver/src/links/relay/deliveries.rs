@@ -57,7 +57,7 @@ impl Deliveries {
         context: &mut PollContext<'_>,
         named: NamedQueue<'_>,
         to: GroupId,
-        has_room: bool,
+        may_send: bool,
     ) -> Option<LinkEntry> {
         if self.slot.is_running() {
             return None;
@@ -87,7 +87,7 @@ impl Deliveries {
                 });
             }
             (LinkState::Opening { .. }, ..) => true,
-            _ if queue.backlog() > 0 => has_room && self.next < end,
+            _ if queue.backlog() > 0 => may_send && self.next < end,
             _ => self
                 .acknowledge_at
                 .is_some_and(|deadline| context.has_reached(deadline)),

@@ -57,6 +57,8 @@ pub(super) struct LinkRelay {
     has_too_many_answers: bool,
     /// Whether the queue is closed although its route still exists.
     is_half_removed: bool,
+    /// Whether an operator has paused the fsm. The link still opens, closes and records the answers that arrive.
+    is_paused: bool,
 }
 
 impl LinkRelay {
@@ -80,6 +82,10 @@ impl LinkRelay {
         let hook = routes.hooks.get(link).copied();
         // Retry at once when the URL or secret changes, because earlier failures do not apply to the new settings.
         if std::mem::replace(&mut self.hook, hook) != hook {
+            self.requests.retry(context.now);
+        }
+        // The time of a pause must not count as an outage of the server, after which messages are given up.
+        if std::mem::replace(&mut self.is_paused, view.is_paused) && !view.is_paused {
             self.requests.retry(context.now);
         }
         let route = routes.outgoing.get(link).copied();
@@ -141,17 +147,18 @@ impl LinkRelay {
         self.has_too_many_answers = pending > named.queue.queue_bytes
             && context.answer_overflow > ANSWER_OVERFLOW_BYTES
             && named.queue.backlog() > 0;
-        let has_room = unsettled < MAX_UNSETTLED_BYTES && !self.has_too_many_answers;
+        let may_send =
+            !self.is_paused && unsettled < MAX_UNSETTLED_BYTES && !self.has_too_many_answers;
         let defers = routes.deferring.contains(named.link);
         if routes.has_progress && defers != named.queue.policy.defers_incoming {
             self.propose_policy(context, named.link, PolicyChange::DeferIncoming(defers));
         }
         match receiver {
-            Receiver::Fsm(to) => return self.deliveries.poll(context, named, to, has_room),
+            Receiver::Fsm(to) => return self.deliveries.poll(context, named, to, may_send),
             Receiver::Hook { is_ordered } if named.queue.state == LinkState::Open => {
                 self.requests.refresh(context, named.queue);
                 self.update_window(context, named, routes.has_progress);
-                if has_room && context.drain.is_none() {
+                if may_send && context.drain.is_none() {
                     let window = self.window.usable();
                     self.requests
                         .send(context, (named.link, named.queue), window, is_ordered);

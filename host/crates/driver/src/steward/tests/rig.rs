@@ -154,6 +154,7 @@ impl Rig {
             catalog: None,
             migration: None,
             operation: None,
+            pause: Default::default(),
             mode: Default::default(),
         };
         self.view.workers.insert(group, status);

@@ -191,6 +191,7 @@ pub(super) mod tests {
             catalog: None,
             migration: None,
             operation: None,
+            pause: Default::default(),
         }
     }
 

@@ -183,15 +183,15 @@ impl Commands {
         fsm: &str,
         run: Run,
         deadline: Instant,
-    ) -> Result<Answers, Failure> {
+    ) -> Result<Answers, ApiError> {
         let group = self.router.group_of(fsm, deadline).await?;
         if with_checksum(caller, run.session) != run.session {
             let words = "no such session exists for this caller: check the session id, and use the token that \
                  opened the session";
-            return Err(Failure::not_applied(Code::BadRequest, words));
+            return Err(ApiError::new(Code::BadRequest, words));
         }
         if group.0 != run.session.group {
-            return Err(FailureKind::SessionEnded.into());
+            return Err(Failure::from(FailureKind::SessionEnded).into());
         }
         let principal = caller.access.principal.as_str();
         let bodies = self.throttle.at_once(fsm, run.bodies)?;
@@ -212,7 +212,9 @@ impl Commands {
         };
         let here = |request| self.run_here(request, deadline);
         let ran = self.router.propose(group, run, deadline, here).await;
-        let RunOutcomes { each, withheld } = ran.inspect_err(|failure| metered.fail(failure))?;
+        let RunOutcomes { each, withheld } = ran
+            .inspect_err(|failure| metered.fail(failure))
+            .map_err(|failure| failure.of(fsm, &self.cluster.hints))?;
         metered.end(each.iter().map(CallOutcome::from));
         // Measure memory only for the first failure, because a batch may have hundreds.
         let (mut answers, mut is_first) = (Vec::with_capacity(each.len()), true);

@@ -45,12 +45,19 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What restores need from the health monitor, which belongs to a higher layer.
 pub(crate) trait HaltedFsms: Debug + Send + Sync {
-    /// Returns the commit index of each `wanted` fsm that has a quorum, but no voter that can apply another entry.
+    /// Returns each `wanted` fsm that has a quorum, but no voter that can apply another entry.
     fn halted_fsms(
         &self,
         wanted: BTreeSet<GroupId>,
         deadline: Instant,
-    ) -> BoxFuture<'_, BTreeMap<GroupId, Index>>;
+    ) -> BoxFuture<'_, BTreeMap<GroupId, HaltedFsm>>;
+}
+
+/// What the replacement of a halted fsm takes over from it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HaltedFsm {
+    pub(crate) committed: Index,
+    pub(crate) is_paused: bool,
 }
 
 /// Begins restores on whichever node a client has reached.
@@ -143,6 +150,11 @@ impl RestoreRequests {
         for target in &request.fsms {
             self.check_access(caller, target, deadline).await?;
         }
+        if request.fsms.iter().any(|target| target.paused) {
+            self.features
+                .require_version("restoring a paused copy", deadline)
+                .await?;
+        }
         if let Support::Lacking(failure) = self.operations.enable(deadline).await? {
             return Err(ApiError::from(failure).with_exact_code(exact_code::NO_OPERATIONS));
         }
@@ -211,6 +223,7 @@ impl RestoreRequests {
             false => self.health.halted_fsms(replaced, deadline).await,
         };
         let (mut space, mut origins) = (RequiredSpace::default(), BTreeMap::new());
+        let mut paused = BTreeSet::new();
         for wanted in request.fsms {
             let target = match &wanted.create {
                 Some(create) => {
@@ -220,6 +233,11 @@ impl RestoreRequests {
                 }
                 None => self.existing_target(&wanted, &halted, deadline).await?,
             };
+            let replaces_paused = matches!(&target, RestoreTarget::Halted { group, .. }
+                if halted.get(group).is_some_and(|fsm| fsm.is_paused));
+            if wanted.paused || replaces_paused {
+                paused.insert(states.len());
+            }
             let image = Digest(wanted.upload.0);
             let file = self
                 .artifacts
@@ -277,7 +295,7 @@ impl RestoreRequests {
             key,
             by: caller.author(),
             timeout_seconds: whole_seconds(PREPARE_TIMEOUT + time_for_bytes(bytes)),
-            kind: OperationKind::Restore { states, links },
+            kind: OperationKind::restore(states, links, paused),
         };
         let step = match origins.is_empty() {
             true => OperationStep::Begin(new),
@@ -308,12 +326,12 @@ impl RestoreRequests {
     async fn existing_target(
         &self,
         wanted: &FsmToRestore,
-        halted: &BTreeMap<GroupId, Index>,
+        halted: &BTreeMap<GroupId, HaltedFsm>,
         deadline: Instant,
     ) -> Result<RestoreTarget, ApiError> {
         let (name, fresh) = (&wanted.fsm, wanted.fresh);
         let group = self.checked_group(wanted, deadline).await?;
-        if let Some(committed) = halted.get(&group).filter(|_| !fresh) {
+        if let Some(HaltedFsm { committed, .. }) = halted.get(&group).filter(|_| !fresh) {
             // Clients use log indexes as fencing tokens, which must never repeat. The new log therefore starts at the
             // current time in microseconds, as for any fsm created from a backup.
             let base = (self.cluster.time.now() / 1000).max(*committed);

@@ -211,7 +211,7 @@ impl Restores {
         &self,
         id: OperationId,
         group: GroupId,
-        (uploaded, fresh): (Digest, bool),
+        (uploaded, fresh, pauses): (Digest, bool, bool),
         routes: BTreeMap<String, Route>,
         deadline: Instant,
     ) -> Result<(), Failure> {
@@ -250,6 +250,7 @@ impl Restores {
             spec: spec.map(Box::new),
             unreserved_queues,
             routes,
+            pauses,
         });
         let entry = Body::Operation(OperationEntry { id, action });
         self.replicas

@@ -11,7 +11,7 @@ use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, NodeId};
 
-use super::{ReplicaProblem, Report, Survey};
+use super::{ReplicaProblem, Report, Survey, paused};
 
 /// Returns the availability of `fsms`, which must be sorted by name.
 pub(crate) fn list<'a>(
@@ -154,6 +154,7 @@ impl Voters {
             Ok(_) => (Availability::Available, None),
         };
         name.clone_into(&mut fsm.name);
+        fsm.paused = paused::is_paused(survey, self.group);
         fsm.nodes = self.replicas().map(|node| node.0).collect();
         fsm.replicas = working.len() as u64;
         fsm.wanted_replicas = wanted as u64;

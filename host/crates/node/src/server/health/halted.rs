@@ -8,8 +8,8 @@ use coracle_proto::{GroupId, Index};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::{Monitor, Survey};
-use crate::server::deploy::restore_requests::HaltedFsms;
+use super::{Monitor, Survey, paused};
+use crate::server::deploy::restore_requests::{HaltedFsm, HaltedFsms};
 
 impl Monitor {
     /// Returns the commit index of each replica on this node that is halted or has lost its snapshot, by group.
@@ -58,12 +58,21 @@ impl HaltedFsms for Monitor {
         &self,
         wanted: BTreeSet<GroupId>,
         deadline: Instant,
-    ) -> BoxFuture<'_, BTreeMap<GroupId, Index>> {
+    ) -> BoxFuture<'_, BTreeMap<GroupId, HaltedFsm>> {
         Box::pin(async move {
             let (survey, mut halted) = (self.survey(deadline).await, BTreeMap::new());
             for group in wanted {
                 let committed = self.halted_at(group, &survey, deadline).await;
-                halted.extend(committed.map(|index| (group, index)));
+                let is_paused = paused::is_paused(&survey, group);
+                halted.extend(committed.map(|committed| {
+                    (
+                        group,
+                        HaltedFsm {
+                            committed,
+                            is_paused,
+                        },
+                    )
+                }));
             }
             halted
         })

@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coracle_client::{Condition, Finding, FsmLinks, Health, IncomingLink, LinkState, OutgoingLink};
+use coracle_client::{
+    Condition, Finding, FsmLinks, Health, IncomingLink, LinkState, OutgoingLink, PausedEnd,
+};
 
 use super::Survey;
 
@@ -20,14 +22,14 @@ const OLD_BACKLOG: Duration = Duration::from_secs(300);
 /// The shorter grace period that applies while deliveries fail. The alert uses the same value.
 const FAILING_BACKLOG: Duration = Duration::from_secs(60);
 
-/// Whether the oldest message of a link has exceeded its grace period.
+/// Whether the oldest message of a link has exceeded its grace period. Messages that wait for a paused fsm have none.
 pub(super) fn is_stuck(link: &OutgoingLink) -> bool {
     let grace = if link.last_error.is_some() {
         FAILING_BACKLOG
     } else {
         OLD_BACKLOG
     };
-    Duration::from_millis(link.age_ms.unwrap_or(0)) >= grace
+    link.paused.is_none() && Duration::from_millis(link.age_ms.unwrap_or(0)) >= grace
 }
 
 /// Returns the link problems of the fsms that a node leads. `locked` names the members of operations in progress.
@@ -97,7 +99,7 @@ fn queue_finding(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
             false => resume_hint(fsm, name),
         };
         ("is held", remedy)
-    } else if link.full {
+    } else if link.full && link.paused != Some(PausedEnd::Sender) {
         let remedy = format!(
             "commands that send on this link must wait; `coracle fsm links {fsm}` shows whether the queue is \
              draining, and `--queue-bytes` of `coracle fsm link` enlarges it"
@@ -202,6 +204,19 @@ mod tests {
             "e: the link in from a is held",
         ];
         assert_eq!(problems(led), wanted);
+    }
+
+    #[test]
+    fn a_pause_excuses_a_backlog_but_not_the_full_queue_of_a_running_sender() {
+        for (end, full, count) in [
+            (PausedEnd::Receiver, false, 0),
+            (PausedEnd::Receiver, true, 1),
+            (PausedEnd::Sender, true, 0),
+        ] {
+            let mut waiting = sender("a", |link| link.age_ms = Some(999_000));
+            (waiting.outgoing[0].paused, waiting.outgoing[0].full) = (Some(end), full);
+            assert_eq!(problems([waiting]).len(), count, "{end:?} {full}");
+        }
     }
 
     #[test]

@@ -109,7 +109,10 @@ impl Monitor {
     fn has_overdue_timer(&self, status: &WorkerStatus) -> bool {
         let next = status.tables.as_ref().and_then(|tables| tables.timers.next);
         let now = self.cluster.time.now();
-        next.is_some_and(|due| Duration::from_nanos(now.saturating_sub(due)) >= TIMER_GRACE)
+        // Timers that became due during a pause get the full grace period after it.
+        let next = next.map(|due| due.max(status.pause.resumed_at()));
+        !status.pause.is_paused()
+            && next.is_some_and(|due| Duration::from_nanos(now.saturating_sub(due)) >= TIMER_GRACE)
     }
 
     pub(super) fn work_report(&self, suspects: &SuspectFsms) -> WorkReport {

@@ -71,7 +71,10 @@ fn failed_fsm(operation: &Operation) -> Option<&String> {
 }
 
 pub(crate) fn is_restore(operation: &Operation) -> bool {
-    matches!(operation.kind, OperationKind::Restore { .. })
+    matches!(
+        operation.kind,
+        OperationKind::Restore { .. } | OperationKind::RestoreAndPause { .. }
+    )
 }
 
 /// The groups that a restore has created for missing or halted fsms.

@@ -58,6 +58,7 @@ impl OperationProposer {
             image,
             fresh,
             routes,
+            pauses,
             ..
         }) = entry.action
         else {
@@ -80,7 +81,7 @@ impl OperationProposer {
                 .then_some(())
         };
         let prepared = tokio::select! {
-            prepared = Box::pin(self.restores.prepare_here(id, group, (image, fresh), routes, deadline)) => prepared,
+            prepared = Box::pin(self.restores.prepare_here(id, group, (image, fresh, pauses), routes, deadline)) => prepared,
             Some(()) = self.cluster.changes.wait_for(deadline, has_ended) => Ok(()),
         };
         match prepared {

@@ -26,6 +26,7 @@ pub(crate) struct Ends {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) answer_bytes: BTreeMap<String, u64>,
     pub(crate) last_errors: BTreeMap<String, String>,
+    pub(crate) is_paused: bool,
     /// If the request for this summary named a queue: the range of its unacknowledged messages.
     pub(crate) window: Option<Span>,
     /// If the request included a sender's range of messages: whether the receiving end is consistent with that range.
@@ -85,6 +86,7 @@ impl Ends {
         let answers = view.answers.iter();
         Self {
             index: view.index,
+            is_paused: view.is_paused,
             outgoing: outgoing
                 .map(|(link, queue)| {
                     let answer_bytes = view.answers.get(link).map_or(0, |pending| pending.bytes);

@@ -56,6 +56,9 @@ const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
 const TAKES_NO_COMMANDS: &str = "the fsm takes no commands; `coracle status` shows why";
 
+/// The last error of a link whose receiver refuses messages because it is paused.
+pub(super) const RECEIVER_IS_PAUSED: &str = "at the receiver: the fsm is paused";
+
 /// The result of an outbox relay action.
 #[derive(Debug)]
 pub(super) enum Completion {
@@ -278,6 +281,8 @@ impl RelayExecutor {
         };
         let mut delivery = None;
         let permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
+            // The worker would refuse the messages too, but only after each attempt had been written to the log.
+            self.check_not_paused(group)?;
             if self.deferrals.must_wait(group, &header.sender) {
                 return Ok(LinkResponse::Answers(Vec::new()));
             }
@@ -370,6 +375,13 @@ impl RelayExecutor {
         }
     }
 
+    fn check_not_paused(&self, group: GroupId) -> Result<(), Failure> {
+        match self.cluster.workers.get(group) {
+            Some(status) if status.pause.is_paused() => Err(FailureKind::Paused.into()),
+            _ => Ok(()),
+        }
+    }
+
     fn batch_limit(&self, group: GroupId) -> usize {
         let directory = self.cluster.directory();
         let limit = directory
@@ -415,6 +427,7 @@ impl RelayExecutor {
             .await?;
         usage.charge(group, (1, HOOK_REQUEST_FUEL + message.command.len() as u64));
         self.check_running(group)?;
+        self.check_not_paused(group)?;
         let directory = self.cluster.directory();
         if directory.link(group, link).map(|link| &link.route) != routes.outgoing.get(link) {
             return Err(route_changed());
@@ -443,6 +456,7 @@ pub(crate) fn error_at(end: &str, failure: &Failure) -> String {
         | FailureKind::Again { .. } => {
             format!("at the {end}: {TAKES_NO_COMMANDS}")
         }
+        FailureKind::Paused => format!("at the {end}: the fsm is paused"),
         why => format!("at the {end}: {why}"),
     }
 }
@@ -450,6 +464,14 @@ pub(crate) fn error_at(end: &str, failure: &Failure) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_listing_recognises_the_error_of_a_paused_receiver() {
+        assert_eq!(
+            error_at("receiver", &FailureKind::Paused.into()),
+            RECEIVER_IS_PAUSED
+        );
+    }
 
     #[test]
     fn a_last_error_does_not_repeat_what_a_machine_has_said() {

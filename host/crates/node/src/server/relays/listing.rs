@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_client::{FsmLinks, IncomingLink, LinkState, OutgoingLink};
+use coracle_client::{FsmLinks, IncomingLink, LinkState, OutgoingLink, PausedEnd};
 use coracle_driver::directory::{DirectoryState, Link};
 use coracle_driver::links::{self, HoldReason, Receiver};
 use coracle_proto::GroupId;
 
 use super::ends::{Ends, SendingEnd};
+use super::executor::RECEIVER_IS_PAUSED;
 
 /// Qualifies the fsm name `local` with the tenant of `fsm`.
 pub(crate) fn qualified_name(fsm: &str, local: &str) -> String {
@@ -33,6 +34,14 @@ pub(crate) fn list(directory: &DirectoryState, fsm: &str, group: GroupId, ends: 
         (shown.answers, shown.dormant_answers) =
             ends.answers.get(name).copied().unwrap_or_default();
         shown.last_error = ends.last_errors.get(name).cloned();
+        let waits_for_receiver = shown
+            .last_error
+            .take_if(|error| error == RECEIVER_IS_PAUSED)
+            .is_some();
+        shown.paused = match ends.is_paused {
+            true => Some(PausedEnd::Sender),
+            false => waits_for_receiver.then_some(PausedEnd::Receiver),
+        };
         if let Some(link) = directory.link(group, name) {
             show_route(&mut shown, directory, link);
         }

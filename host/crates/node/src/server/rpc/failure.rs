@@ -348,6 +348,10 @@ pub(crate) enum FailureKind {
          {MAX_ARCHIVED_OUTCOME_BYTES} bytes and is no longer stored: query the fsm for the result"
     )]
     Forgotten,
+    #[error(
+        "the fsm is paused, and takes no new commands until `coracle fsm resume` ends the pause"
+    )]
+    Paused,
 }
 
 impl FailureKind {
@@ -365,7 +369,7 @@ impl FailureKind {
             Self::Suspended { .. } => Code::Suspended,
             Self::Refused { .. } | Self::NotYet { .. } => Code::Refused,
             Self::BadCall { .. } | Self::NoMethods => Code::BadRequest,
-            Self::Reset | Self::Compacted | Self::Forgotten => Code::Conflict,
+            Self::Reset | Self::Compacted | Self::Forgotten | Self::Paused => Code::Conflict,
             Self::Failed { class } => match class {
                 FailureClass::Trap => Code::Trap,
                 FailureClass::Fuel => Code::Fuel,
@@ -575,6 +579,9 @@ impl Failure {
                 };
                 Some(hints.for_hit(fsm, &hit))
             }
+            FailureKind::Paused => Some(format!(
+                "`coracle fsm resume {fsm}` lets commands and timers run again"
+            )),
             FailureKind::NotStarted { .. } => Some(hints.for_start()),
             _ => self.limit().map(|limit| hints.for_hit(fsm, limit)),
         };
@@ -655,6 +662,7 @@ impl From<Failure> for ApiError {
             FailureKind::Directory(Refusal::SettingChanged) => {
                 error.with_exact_code(exact_code::SETTING_CHANGED)
             }
+            FailureKind::Paused => error.with_exact_code(exact_code::PAUSED),
             FailureKind::Reset => error.with_exact_code(exact_code::RESET),
             FailureKind::Compacted => error.with_exact_code(exact_code::COMPACTED),
             FailureKind::HostEntry { message, .. } if !message.is_empty() => {

@@ -412,6 +412,7 @@ fn not_applied(why: NotApplied) -> FailureKind {
         NotApplied::NoTarget => FailureKind::NoTarget,
         NotApplied::TransferTimedOut => FailureKind::NotTakenOver,
         NotApplied::Suspended { reason } => FailureKind::Suspended { cause: reason },
+        NotApplied::Paused => FailureKind::Paused,
         NotApplied::DiskFull => FailureKind::DiskFull,
         NotApplied::Starved { reason } => FailureKind::Starved { cause: reason },
         NotApplied::Overwritten => FailureKind::Overwritten,

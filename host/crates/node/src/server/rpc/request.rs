@@ -144,6 +144,7 @@ calls! {
     PlanCreation -> reply::JsonReply,
     Survivor -> reply::JsonReply,
     AskReadiness -> reply::JsonReply,
+    SetPaused -> AppliedEntry,
 }
 
 /// Whether the node is ready for the newest cluster version. Only for nodes that support that version.
@@ -652,6 +653,13 @@ pub(crate) struct CheckRoom {
 pub(crate) struct Inspect {
     pub(crate) group: GroupId,
     pub(crate) inspection: Inspection,
+}
+
+/// Pause or resume an fsm: at the leader of the group. Requires the cluster version 0.5.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SetPaused {
+    pub(crate) group: GroupId,
+    pub(crate) is_paused: bool,
 }
 
 /// Begin, renew or end a write pause: at the leader of the group. Only to nodes that name the feature `operations`.

@@ -43,6 +43,7 @@ fn replacement_of(original: &mut Rig, route: Route) -> Rig {
         spec: Some(Box::new(sending())),
         unreserved_queues: [].into(),
         routes: [(LINK.into(), route)].into(),
+        pauses: false,
     };
     rig.operate(5, OperationAction::Prepare(restore));
     rig.operate(5, OperationAction::Commit);

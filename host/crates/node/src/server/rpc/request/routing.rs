@@ -5,8 +5,8 @@ use coracle_proto::GroupId;
 use super::{
     Apply, Call, CancelRestore, CancelUpgrade, Checkpoint, Deliver, Describe, Events, Export,
     Inspect, IsStuck, Keeps, LinkEnds, OpenSession, PauseCourier, PauseWrites, ProposeLink, Query,
-    ReadPoint, Recall, Restore, RestoreBy, Rewind, RollBack, Run, SetLimits, Skip, Transfer, Try,
-    TryWay, Upgrade, UpgradeBy, UpgradeStatus,
+    ReadPoint, Recall, Restore, RestoreBy, Rewind, RollBack, Run, SetLimits, SetPaused, Skip,
+    Transfer, Try, TryWay, Upgrade, UpgradeBy, UpgradeStatus,
 };
 
 impl Call {
@@ -50,6 +50,7 @@ impl Call {
             | Self::TryWay(TryWay { group, .. })
             | Self::Recall(Recall { group, .. })
             | Self::SetLimits(SetLimits { group, .. })
+            | Self::SetPaused(SetPaused { group, .. })
             | Self::Restore(Restore { group, .. })
             | Self::Skip(Skip { group, .. })
             | Self::IsStuck(IsStuck { group, .. })
@@ -181,6 +182,7 @@ impl Call {
             | Self::RollBack(_)
             | Self::Skip(_)
             | Self::SetLimits(_)
+            | Self::SetPaused(_)
             | Self::ProposeLink(_)
             | Self::Upgrade(_) => false,
         }

@@ -327,6 +327,10 @@ fn calls() -> Vec<Call> {
         })),
         C::Survivor(request::Survivor { group: GroupId(9) }),
         C::AskReadiness(request::AskReadiness { delays: true }),
+        C::SetPaused(request::SetPaused {
+            group,
+            is_paused: true,
+        }),
     ]
 }
 
@@ -625,6 +629,7 @@ fn reasons() -> Vec<FailureKind> {
         },
         W::UpgradePending { id: 9 },
         W::Forgotten,
+        W::Paused,
     ]
 }
 
