@@ -5,7 +5,10 @@ import { SourceMap } from "node:module";
 import { extname, relative } from "node:path";
 import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
-import { OTHER_KIND } from "./coracle/kind.js";
+import { corrected } from "./coracle/build/engine.js";
+import { deferred, withStrictRequire, withVisibleClock } from "./coracle/build/imports.js";
+import { intlData } from "./coracle/build/intl.js";
+import { OTHER_KIND, SEEDED_ON_IMPORT } from "./coracle/kind.js";
 import { explained } from "./coracle/lacks.js";
 import { localeWarning } from "./coracle/locale-warning.js";
 import { announced, docsOf, revealed, variablesReader, withClassNames, withoutAsyncCycles } from "./coracle/rewrite.js";
@@ -66,7 +69,15 @@ try {
 async function plugin() {
   const main = ["main.ts", "main.js"].find(existsSync);
   const source = main ? readFileSync(main, "utf8") : "";
-  const made = async (hasMethods) => component(await bundle(hasMethods, source), hasMethods);
+  const made = async (hasMethods) => {
+    const [data, code] = await bundle(hasMethods, source);
+    try {
+      return await component(data + code, hasMethods);
+    } catch (error) {
+      if (!error.message.includes(SEEDED_ON_IMPORT)) throw error;
+      return component(data + deferred(code), hasMethods);
+    }
+  };
   const guess = /\bstatic\s+(?:readonly\s+)?(?:commands|queries|timers)\b/.test(source);
   try {
     return await made(guess);
@@ -76,7 +87,7 @@ async function plugin() {
   }
 }
 
-/** All code of the machine in one text. */
+/** Returns the data that the code needs, and all code of the machine in one text. */
 async function bundle(hasMethods, source, hasTables = false) {
   const { outputFiles } = await build({
     stdin: { contents: hasMethods ? entryWithMethods(docsOf(source), hasTables) : ENTRY, resolveDir: "." },
@@ -97,7 +108,8 @@ async function bundle(hasMethods, source, hasTables = false) {
   });
   const [map, code] = outputFiles.map((file) => file.text);
   if (hasMethods && !hasTables && HAS_TABLES.test(code)) return bundle(hasMethods, source, true);
-  const sourceMap = new SourceMap(JSON.parse(map));
+  const payload = JSON.parse(map);
+  const sourceMap = new SourceMap(payload);
   places = placesOf(code, sourceMap);
   warning = localeWarning(code, sourceMap, source);
   const lines = new Set(places.map(([line]) => line));
@@ -105,7 +117,8 @@ async function bundle(hasMethods, source, hasTables = false) {
   const originalName = (line, column) => sourceMap.findEntry(line, column).name;
   const rewritten = withoutAsyncCycles(withClassNames(revealed(code, isAuthors), isAuthors, originalName));
   const reader = hasTables ? variablesReader(code, isAuthors) : "";
-  return `${rewritten}${reader}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;
+  const table = `globalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};`;
+  return [intlData(payload), `${withStrictRequire(withVisibleClock(rewritten))}${reader}\n${table}\n`];
 }
 
 /** What the host gives stays an import, and only if it is used: who imports `caller` gets commands one by one. */
@@ -163,29 +176,8 @@ async function component(code, hasMethods) {
     const made = await componentize({ witPath, jsSource: code, sync: true, disableGc: true });
     // `coracle build` computes the source digest from this file, which must cover everything that the engine is given.
     writeFileSync(`${output}.inputs`, JSON.stringify([wit, code]));
-    return withSignedComparison(Buffer.from(made.component));
+    return corrected(Buffer.from(made.component));
   } finally {
     rmSync(witPath);
   }
-}
-
-/**
- * Corrects `js_bigint_float64_cmp` in the QuickJS of componentize-qjs 0.5.0, where `-5n < -100.5` is true: when the
- * exponents differ, that function ignores the common sign. The replacement has the same length, so no offset changes.
- */
-function withSignedComparison(component) {
-  const bytes = (instructions) => Buffer.from(instructions.replaceAll(" ", ""), "hex");
-  // if (a != b) return a < b ? -1 : 1
-  const faulty = bytes("28020c 2200 2005 41ff07 6b 2202 47 0440 417f 4101 2000 2002 48 1b 2102 0c01 05 0b");
-  // if (a - b) return (a - b < 0) ^ isNegative ? -1 : 1
-  const correct = bytes("28020c 2005 41ff07 6b 6b 2202 0440 417f 4101 2002 4100 48 2003 73 1b 2102 0c01 0b");
-  const at = component.indexOf(faulty);
-  if (at >= 0) component.set(correct, at);
-  else {
-    console.error(
-      "warning: this version of componentize-qjs may compare a negative BigInt with a Number incorrectly. " +
-        "Run `npm install --save-dev --save-exact componentize-qjs@0.5.0`, which the build corrects.",
-    );
-  }
-  return component;
 }

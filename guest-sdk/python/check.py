@@ -21,14 +21,23 @@ from pathlib import Path
 FOUND = 3
 SUSPECTED = 4
 WARNINGS = 5
-# The Python version of plugins, and syntax that older versions reject: type parameters, nested f-strings, `except A,
-# B`.
-PLUGINS = 3, 14
+# The Python version of plugins, and syntax that older versions reject: type parameters, nested f-strings,
+# `except A, B`, lazy imports and unpacking in comprehensions.
+PLUGINS = 3, 15
 NEW_SYNTAX = re.compile(
-    r"\btype\s+\w|\b(def|class)\s+\w+\s*\[|\b(r?[ft]|[ft]r)['\"]|\bexcept\b.*,|f-string", re.IGNORECASE
+    r"\btype\s+\w|\b(def|class)\s+\w+\s*\[|\b(r?[ft]|[ft]r)['\"]|\bexcept\b.*,|f-string"
+    r"|\blazy\s|unpacking cannot be used",
+    re.IGNORECASE,
 )
 # Modules that a plugin can import, but that the local Python may lack.
-NEW_MODULES = {"annotationlib", "compression", "componentize_py_runtime", "componentize_py_types", "wit_world"}
+NEW_MODULES = {
+    "annotationlib",
+    "compression",
+    "componentize_py_runtime",
+    "componentize_py_types",
+    "profiling",
+    "wit_world",
+}
 # Names with which a function can find out where it runs.
 ENVIRONMENT_PROBE = re.compile(
     rb"\b(version_info|hexversion|sys\.\w+|platform|os\.\w+|environ|getenv|find_spec|hasattr|getattr|except|suppress)\b"

@@ -32,6 +32,8 @@ MISSING = "missing"
 UNTRACKED = "untracked: "
 # These modules list whole directories of the search path, but their results depend only on the files they then access.
 SEARCHERS = {"_frozen_importlib_external", "importlib._bootstrap_external", "importlib.metadata"}
+# This module wraps the same functions once more.
+WRAPPER = "coracle_build.files"
 
 
 def content(path: str) -> str:
@@ -133,7 +135,10 @@ class Recorded:
         target = args[0] if args else kwargs.get("file", kwargs.get("path"))
         if target is None and self.describe is entries:
             target = "."
-        if self.describe is not entries or sys._getframe(1).f_globals.get("__name__") not in SEARCHERS:
+        caller = sys._getframe(1)
+        if caller.f_globals.get("__name__") == WRAPPER:
+            caller = sys._getframe(2)
+        if self.describe is not entries or caller.f_globals.get("__name__") not in SEARCHERS:
             self.recorder.record(self.describe, target)
         return self.__wrapped__(*args, **kwargs)
 

@@ -3,6 +3,7 @@
 import gc
 import unittest
 import weakref
+from itertools import cycle, islice
 from unittest.mock import patch
 
 from coracle.collector import MIN_GROWTH, Collector
@@ -42,30 +43,18 @@ class Collecting(unittest.TestCase):
         self.entry()
         self.assertIsNone(old())
 
-    def test_a_query_collects_the_cycles_of_earlier_queries_once_the_heap_has_grown(self):
-        self.addCleanup(gc.enable)
-        gc.disable()
-        old = self.old_garbage()
-        for _ in range(2):
-            young = weakref.ref(Ring())
-            self.blocks += MIN_GROWTH
-            self.collector.before_query()
-            self.assertIsNotNone(young())
-            self.blocks += 1
-            self.collector.before_query()
-            self.assertIsNone(young())
-        self.assertIsNotNone(old())
-
     def test_a_start_does_not_walk_what_the_build_has_frozen(self):
         old, young = self.old_garbage(), weakref.ref(Ring())
         self.collector.collect(walks_frozen=False)
         self.assertEqual((young(), old() is None), (None, False))
 
-    def test_refusals_between_all_commands_do_not_keep_it(self):
-        old = self.old_garbage()
-        for _ in range(3):
-            self.entry(2 * MIN_GROWTH, gap=5)
-        self.assertIsNone(old())
+    def test_no_pattern_of_gaps_keeps_it_or_causes_a_warning(self):
+        for gaps in [2], [1000], [1, 1, 500], [*range(2, 200)]:
+            with self.subTest(gaps), self.assertNoLogs("coracle"):
+                old = self.old_garbage()
+                for gap in islice(cycle(gaps), 20):
+                    self.entry(2 * MIN_GROWTH, gap)
+                self.assertIsNone(old())
 
     def test_a_heap_with_too_many_objects_is_walked_only_when_it_has_doubled(self):
         self.blocks = 8 * MIN_GROWTH

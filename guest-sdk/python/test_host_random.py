@@ -12,28 +12,15 @@ from types import SimpleNamespace
 from random import getrandbits
 
 random.seed(1)
-def hidden(draw=getrandbits):
-    return draw(64)
-
 sys.modules["wit_world"] = sys.modules["wit_world.imports"] = SimpleNamespace(environment=object(), log=None)
-from coracle.plugin import Plugin
+import coracle
 
-class Empty:
-    apply = query = None
-    restore = classmethod(lambda cls, file: cls())
-
-plugin = Plugin(Empty, None, None)
+print(getrandbits(64))
 """
 
 
 class EarlyReferences(unittest.TestCase):
     def test_two_instances_draw_different_numbers(self) -> None:
-        for code in [
-            "print(getrandbits(64))",
-            "plugin.init(); print(hidden())",
-            "plugin.restore(None); print(hidden())",
-        ]:
-            with self.subTest(code):
-                command = [sys.executable, "-B", "-c", INSTANCE + code]
-                first, second = (subprocess.check_output(command, cwd=Path(__file__).parent) for _ in range(2))
-                self.assertNotEqual(first, second)
+        command = [sys.executable, "-B", "-c", INSTANCE]
+        first, second = (subprocess.check_output(command, cwd=Path(__file__).parent) for _ in range(2))
+        self.assertNotEqual(first, second)

@@ -5,10 +5,9 @@ import unittest
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from types import SimpleNamespace
 from unittest.mock import patch
 
-from coracle.library import Library, take_zones_along
+from coracle.library import Library
 
 
 def write(folder, files):
@@ -32,12 +31,3 @@ class TakenAlong(unittest.TestCase):
         with patch.object(sys, "meta_path", [library, *sys.meta_path]), patch.dict(sys.modules):
             self.assertEqual(import_module("oaks").COUNT, 3)
             self.assertRaises(ModuleNotFoundError, import_module, "oaks.test")
-
-    def test_time_zones(self):
-        zoneinfo = SimpleNamespace(_common=SimpleNamespace(), _tzpath=SimpleNamespace(), ZoneInfoNotFoundError=KeyError)
-        with TemporaryDirectory() as folder, patch("coracle.library.sys", SimpleNamespace(modules={})):
-            write(folder, {"zones": "Asia/Tokyo\n", "zoneinfo/Asia/Tokyo": "TZif"})
-            take_zones_along(zoneinfo, folder)
-        self.assertEqual(zoneinfo._common.load_tzdata("Asia/Tokyo").read(), b"TZif")
-        self.assertEqual(zoneinfo.available_timezones(), {"Asia/Tokyo"})
-        self.assertRaises(KeyError, zoneinfo._common.load_tzdata, "Asia/Kyoto")

@@ -3,7 +3,12 @@
 // Both a collection and a heap measurement visit every object. An automatic collection could start in a command that
 // lacks the fuel, and then again in every later command, because a failed command is undone. The SDK therefore runs
 // each step (a measurement or a collection) between commands, when its estimated cost fits. The schedule depends only
-// on the log, so it is deterministic. A failed call leaves no trace in memory, and shows only as a gap in log indexes.
+// on the log, so it is deterministic.
+//
+// A step can still exhaust the fuel, if the limit is lower than declared. The failed call leaves no trace, and a gap in
+// the log indexes proves nothing, because refusals and messages leave gaps too. So only some log entries attempt a due
+// step, chosen by a hash of their index. The other entries succeed, and lower the share of attempts. A step that fits
+// runs within a few calls, and one that never fits costs a number of failures that grows only logarithmically.
 
 /** The default of the limit `command_fuel`. */
 export const COMMAND_FUEL = 4e9;
@@ -14,10 +19,7 @@ const LEGACY_FUEL = 50e6;
 /** The fraction of a call's fuel that the collector may use. */
 const FUEL_SHARE = 0.6;
 
-/**
- * The batch size from which a step is always safe. A batch has the combined fuel of its commands, and if it runs out,
- * the host retries the commands individually.
- */
+/** A batch has the fuel of up to this many commands. If it runs out, the host retries the commands individually. */
 const SAFE_BATCH_SIZE = 4;
 
 /** The fuel cost of a collection per byte in use, per allocation, and per freed allocation. */
@@ -37,17 +39,24 @@ const [MAX_ENTRIES, FUEL_PER_ENTRY] = [20, 100_000];
 /** The backoff range, in work units, for steps that seem too expensive. The operator may have raised the limit. */
 const [MIN_RETRY, MAX_RETRY] = [2 ** 16, 2 ** 22];
 
-/** The number of suspected failures that postpones a step, if index gaps are rare and if they are common. */
-const [MAX_MISSES, MAX_USUAL_MISSES] = [2, 10];
+/** The share of entries that first attempt a step that is known to fit, and any other step. */
+const [SAFE_SHARE, RISKY_SHARE] = [15 / 16, 1 / 2];
 
-/** After this many entries without a batch, a single command attempts a step that may exceed its fuel. */
-const MIN_UNBATCHED_ENTRIES = 8;
+/** After this many entries have passed over a step, about half as many attempt it. */
+const PATIENCE = 4;
+
+/** If a step fits, the probability that this many entries pass over it is below one in a billion. */
+const HOPELESS_PASSES = 1_000;
 
 /** The minimum gap in log indexes that suggests that garbage has filled the memory. */
 const MIN_STALL = 4;
 
-/** The minimum number of queries between two collections. */
-const MIN_QUERIES = 256;
+/** Maps a log index to a number from 0 to 1. No regular pattern of indexes avoids a range. @param {number} index */
+function lotOf(index) {
+  let hash = Math.imul(index ^ (index >>> 16), 0x21f0aaad);
+  hash = Math.imul(hash ^ (hash >>> 15), 0x735a2d97);
+  return ((hash ^ (hash >>> 15)) >>> 0) / 2 ** 32;
+}
 
 /** Returns the heap growth that triggers a collection: a quarter, or an eighth of a large heap. @param {number} live */
 const allowanceOf = (live) => Math.max(live / 8, Math.min(live / 4, 8 << 20), 128 << 10);
@@ -75,16 +84,11 @@ export class Collector {
   #index = 0;
   /** Units since the last collection. */
   #unswept = 0;
-  /** The recent fraction of calls that followed a gap: an entry that failed, was undone or had no commands. */
-  #gaps = 0;
-  #entriesSinceBatch = Infinity;
-  /** The index of the last entry that counted as a suspected failure. */
-  #missed = 0;
+  /** The entries that have succeeded without attempting the step that is due. */
+  #passes = 0;
   #isPostponed = false;
   /** The fuel that a step is known to have. */
   #safeFuel;
-  #misses = 0;
-  #queries = 0;
   /** The expected work units until a collection is due. It at most doubles, so early measurements are frequent. */
   #span = 1;
 
@@ -128,35 +132,31 @@ export class Collector {
     this.#index = index;
     this.#units += units;
     this.#unswept += units;
-    this.#entriesSinceBatch = commands >= SAFE_BATCH_SIZE ? 0 : this.#entriesSinceBatch + Math.sign(gap);
-    if (!wasDue) this.#gaps += ((gap > 1 ? 1 : 0) - this.#gaps) / 32;
     if (gap && ++this.#entries > MAX_ENTRIES && !this.#isPostponed && this.#entries * FUEL_PER_ENTRY > this.#cost) {
       this.#pause = Math.min(this.#pause, this.#units);
     }
     if (this.#units < this.#pause) return;
-    if (commands >= SAFE_BATCH_SIZE) return this.#step(SAFE_BATCH_SIZE);
-    // Leave a newly due step to the next call, so that a later index gap shows that the step failed.
-    if (!wasDue) return;
-
-    // If a collection seems too expensive, measure again: the heap may have stopped growing.
-    this.#collects &&= this.#estimate <= this.budget;
-    if (this.#cost > this.budget || this.#stepCost > this.budget) {
-      if (gap === 0) this.#postpone();
-    } else if (gap > 1) {
-      const isUsual = this.#gaps > 0.1;
-      // If gaps are common, a pseudo-random half of the calls must try anyway, or the step would never run.
-      if (isUsual && Math.imul(index, 0x9e3779b1) < 0) this.#step(1);
-      else this.#miss(isUsual ? MAX_USUAL_MISSES : MAX_MISSES);
-    } else if (this.#stepCost <= this.#safeFuel || this.#entriesSinceBatch > MIN_UNBATCHED_ENTRIES) this.#step(1);
-    // The host may be retrying a batch that the step exhausted, one command at a time. These must not fail too.
-    else if (gap === 0 && this.#missed !== index) this.#miss(MAX_MISSES);
+    const isBatch = commands >= SAFE_BATCH_SIZE;
+    if (!isBatch) {
+      // A command that has made a step due may have used most of its fuel.
+      if (!wasDue) return;
+      // If a collection seems too expensive, measure again: the heap may have stopped growing.
+      this.#collects &&= this.#estimate <= this.budget;
+      if (this.#cost > this.budget || this.#stepCost > this.budget) return gap === 0 ? this.#postpone() : undefined;
+    }
+    if (this.#attempts(commands, index, gap)) this.#step(isBatch ? SAFE_BATCH_SIZE : 1);
+    else if (gap > 0 && ++this.#passes === HOPELESS_PASSES) this.#warnOnce();
   }
 
-  /** Runs before each query. Queries run on a copy of the instance, with more fuel than a command. */
-  query() {
-    if (++this.#queries < MIN_QUERIES || this.#queries < this.#cost / FUEL_PER_UNIT) return;
-    this.#queries = 0;
-    if (this.#estimate <= Math.min(this.#safeFuel * SAFE_BATCH_SIZE, COMMAND_FUEL * FUEL_SHARE)) this.engine.runGc();
+  /** @param {number} commands @param {number} index @param {number} gap */
+  #attempts(commands, index, gap) {
+    const isSafe = this.#stepCost <= this.#safeFuel;
+    // Batches and single commands attempt a risky step in different entries, so that the commands of a batch that has
+    // run out of fuel succeed one by one.
+    if (this.#passes === 0 && (commands > 1 || !isSafe)) return commands > 1;
+    if (this.#passes === 0 && gap === 1) return true;
+    const share = (SAFE_SHARE * PATIENCE) / (PATIENCE + this.#passes);
+    return (commands > 1 ? 1 - lotOf(index) : lotOf(index)) < (isSafe ? share : Math.min(share, RISKY_SHARE));
   }
 
   /** The estimated fuel for a collection, assuming that the heap has kept growing at the same rate. */
@@ -169,17 +169,8 @@ export class Collector {
     return this.#estimate * (this.#collects ? 1 : MEASUREMENT_COST);
   }
 
-  /** @param {number} maxMisses */
-  #miss(maxMisses) {
-    this.#missed = this.#index;
-    if (++this.#misses < maxMisses) return;
-    this.#safeFuel = Math.min(this.#safeFuel, LEGACY_FUEL * FUEL_SHARE);
-    this.#postpone();
-    this.#warnOnce();
-  }
-
   #postpone() {
-    [this.#misses, this.#isPostponed] = [0, true];
+    this.#isPostponed = true;
     this.#pause = this.#units + this.#retry;
     this.#retry = Math.min(this.#retry * 4, MAX_RETRY);
   }
@@ -194,7 +185,7 @@ export class Collector {
     const factor = this.#collects ? 1 : MEASUREMENT_COST;
     if (this.#collects) this.#collect();
     else this.look();
-    [this.#misses, this.#isPostponed] = [0, this.#cost > this.budget];
+    [this.#passes, this.#isPostponed] = [0, this.#cost > this.budget];
     // The step cost more than the old default allows, so the fsm must have a higher limit.
     if (this.#cost * factor > LEGACY_FUEL * paid * 1.5) this.#safeFuel = this.budget;
   }

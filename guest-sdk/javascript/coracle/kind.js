@@ -18,3 +18,6 @@ export function hasMethods(Machine) {
       name === "apply" || ["takes", "gives", "checksFirst"].some((key) => key in Object(declaration)),
   );
 }
+
+/** The error with which the build learns that each instance must import the modules itself. */
+export const SEEDED_ON_IMPORT = "a module reads random numbers or the clock when it is imported";

@@ -2,10 +2,7 @@
 
 /** @type {[RegExp, string][]} */
 const REASONS = [
-  [
-    /^(Intl|Temporal)$/,
-    "has no data on locales and time zones. Format in the client, or use a package that includes the data",
-  ],
+  [/^Temporal$/, "runs in an engine without it. Use Date, or a package such as luxon"],
   [/^(setTimeout|setInterval|setImmediate)$/, "cannot wait within a call. Set a timer with after() or at()"],
   [/^(fetch|WebSocket|XMLHttpRequest)$/, "has no network. Emit an event, and let a client do the work"],
   [

@@ -15,6 +15,7 @@ import { Classes, Root } from "./classes.js";
 import { COMMAND_FUEL, Collector } from "./collector.js";
 import { textReader } from "./commands.js";
 import { Refusal } from "./endings.js";
+import { drawFrom, importCheck } from "./entropy.js";
 import { OTHER_KIND, hasMethods } from "./kind.js";
 import { explained } from "./lacks.js";
 import { load } from "./load.js";
@@ -22,6 +23,7 @@ import { StateError } from "./places.js";
 import { Eventual, drain, enqueue, isAsync, settled, takeOver } from "./promise.js";
 import { save } from "./save.js";
 import { stringMarks } from "./string_kinds.js";
+import { onUnsupported, unsupported } from "./web/unsupported.js";
 import { config, world } from "./world.js";
 
 /** @typedef {{ read(most: number): Uint8Array }} Source */
@@ -46,6 +48,8 @@ const optionalText = (bytes) => (bytes === null ? undefined : toText(bytes));
  */
 export function start(Machine, name, version, dispatcher) {
   if (hasMethods(Machine) !== Boolean(dispatcher)) throw new TypeError(OTHER_KIND);
+  if (buildTimeError) throw buildTimeError;
+  const checkImports = importCheck();
   /** @type {string[]} */
   const faults = [];
   const classes = new Classes(Machine, faults);
@@ -53,6 +57,7 @@ export function start(Machine, name, version, dispatcher) {
   const readQuery = reader(Machine, "query", classes);
   const methods = dispatcher?.(Machine, classes);
   if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults, "(end)"].join("\n  "));
+  checkImports();
   const toAnswer = resultEncoder(answerWriter(classes));
   // @ts-expect-error Only the engine has this global.
   const collector = new Collector(__cqjs, Machine.commandFuel ?? COMMAND_FUEL, () => console.warn(TOO_LARGE));
@@ -109,7 +114,6 @@ export function start(Machine, name, version, dispatcher) {
     }),
 
     query: guarded((query) => {
-      collector.query();
       const answer = toAnswer(machine.query(readQuery(query)));
       return typeof answer === "string" ? toBytes(answer) : answer;
     }),
@@ -147,10 +151,7 @@ export function start(Machine, name, version, dispatcher) {
       return methods.apply(machine, frame, collector);
     }),
 
-    query: guarded((query) => {
-      collector.query();
-      return methods.query(machine, query);
-    }),
+    query: guarded((query) => methods.query(machine, query)),
   };
 }
 
@@ -250,38 +251,12 @@ function* pieces(parts) {
 /** @type {any} Untyped, because these globals implement only part of their browser interfaces. */
 const globals = globalThis;
 
-globals.crypto = {
-  /** @param {ArrayBufferView} array */
-  getRandomValues(array) {
-    const bytes = new Uint8Array(array.buffer, array.byteOffset, array.byteLength);
-    for (let at = 0; at < bytes.length; at += CHUNK) {
-      bytes.set(environment.random(Math.min(bytes.length - at, CHUNK)), at);
-    }
-    return array;
-  },
+/** @type {Error | undefined} The first use of an unsupported feature during the build, which a package may catch. */
+let buildTimeError;
+onUnsupported((error) => (buildTimeError ??= error));
 
-  randomUUID() {
-    const bytes = environment.random(16);
-    bytes[6] = (bytes[6] & 15) | 64;
-    bytes[8] = (bytes[8] & 63) | 128;
-    return bytes.toHex().replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
-  },
-};
-
-/**
- * QuickJS's generator. Only the build may use it, because every instance would continue with the same numbers.
- * @type {(() => number) | undefined}
- */
-let buildTimeRandom = Math.random;
-
-const random = () => {
-  if (buildTimeRandom) return buildTimeRandom();
-  const [high, low] = new Uint32Array(environment.random(8).buffer);
-  return (high * 2 ** 21 + (low >>> 11)) / 2 ** 53;
-};
-
-// Packages such as lodash keep a reference to this function when they are imported.
-Math.random = random;
+globals.coracleMissingFile = (/** @type {string} */ path) =>
+  unsupported(`a package loads ${path} by a computed name, which the build cannot follow. Import that file yourself`);
 
 globals.Promise = Eventual;
 globals.queueMicrotask = enqueue;
@@ -319,7 +294,7 @@ function shown(value) {
  */
 function authorFrames({ stack = "" }) {
   /** @type {[number, number, string][]} */
-  const known = JSON.parse(globals.coraclePlaces);
+  const known = JSON.parse(globals.coraclePlaces ?? "[]");
   return stack.split("\n").flatMap((frame) => {
     const [, line, column] = /:(\d+):(\d+)/.exec(frame) ?? [];
     const place = known.find(([at, from]) => at === Number(line) && from <= Number(column))?.[2];
@@ -332,7 +307,12 @@ function initInstance() {
   for (const [level, line] of buildTimeLog ?? []) write(level, toBytes(line));
   buildTimeLog = undefined;
   takeOver();
-  buildTimeRandom = undefined;
-  // A module may have installed its own generator, whose state is not saved in snapshots.
-  Math.random = random;
+  drawFrom(environment.random);
+  onUnsupported((error) => {
+    console.error(error);
+    exit({ tag: "err" });
+  });
 }
+
+// In a deferred bundle, this module runs in an instance, and before the author's modules.
+if (globals.coracleIsDeferred) initInstance();

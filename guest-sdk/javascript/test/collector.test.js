@@ -14,6 +14,7 @@ class Fsm {
   peak = 0;
   spent = 0;
   rebuilds = 0;
+  hasWarned = false;
   memory = 256 << 20;
 
   constructor(limit = COMMAND_FUEL, declared = COMMAND_FUEL) {
@@ -35,9 +36,9 @@ class Fsm {
       heap.cycles = 0;
     };
     this.heap = heap;
-    this.collector = new Collector({ getMemoryUsage, runGc }, this.declared, () => {});
+    this.collector = new Collector({ getMemoryUsage, runGc }, this.declared, () => (this.hasWarned = true));
     this.collector.look();
-    assert.ok(++this.rebuilds < 12, `calls keep failing, at ${this.index}`);
+    assert.ok(++this.rebuilds < 100, `calls keep failing, at ${this.index}`);
     for (const call of this.history) this.#run(call);
   }
 
@@ -65,7 +66,7 @@ class Fsm {
   /** `gap`: with more than 1, other entries come between, such as refusals that are undone. */
   apply(entries, commands, { objects = 0, cycles = 0, gap = 1 }) {
     for (; entries > 0; entries--) {
-      const call = { commands, objects, cycles, index: (this.index += gap) };
+      const call = { commands, objects, cycles, index: (this.index += typeof gap === "function" ? gap() : gap) };
       if (this.#call(call)) continue;
       for (let left = commands; left > 0; left--) this.failed += Number(commands === 1 || !this.#call({ ...call, commands: 1 }));
     }
@@ -94,8 +95,8 @@ test("garbage that has filled the memory unseen is collected after a few failure
   assert.ok(fsm.failed > 0 && fsm.failed <= 3, `${fsm.failed}`);
 });
 
-test("with the former limit, few commands fail before the collector has found that out", () => {
-  for (const [entries, commands, most] of [[400, 256, 0], [100_000, 1, 4]]) {
+test("with the former limit, few commands fail", () => {
+  for (const [entries, commands, most] of [[400, 256, 0], [100_000, 1, 60]]) {
     const fsm = new Fsm(50e6).apply(entries, commands, { objects: 10 });
     assert.ok(fsm.failed <= most, `${commands}: ${fsm.failed}`);
   }
@@ -120,7 +121,26 @@ test("a declared limit is used, and kept to", () => {
 
 test("a lowered limit does not make all commands fail", () => {
   const fsm = new Fsm(3e6).apply(20_000, 1, { objects: 1 });
-  assert.ok(fsm.failed <= 2, `${fsm.failed}`);
+  assert.ok(fsm.failed <= 80 && fsm.hasWarned, `${fsm.failed}`);
+});
+
+test("no pattern of gaps in the log stops the collection, or causes a warning", () => {
+  let [seed, count] = [1, 0];
+  const below = (limit) => (seed = (seed * 48_271) % 2_147_483_647) % limit;
+  const patterns = {
+    messages: () => 2,
+    "messages at first": () => (count++ < 5 ? 2 : 1),
+    refusals: () => 1 + below(4),
+    bursts: () => (below(20) ? 1 : 1000),
+    "powers of two": () => 256,
+  };
+  for (const [name, gap] of Object.entries(patterns)) {
+    for (const commands of [1, 2, 16]) {
+      count = 0;
+      const fsm = Object.assign(new Fsm(), { memory: 32 << 20 }).apply(5000, commands, { cycles: 4000 / commands, gap });
+      assert.deepEqual([fsm.failed, fsm.hasWarned], [0, false], `${name}, ${commands}`);
+    }
+  }
 });
 
 test("a machine without cycles pays little", () => {

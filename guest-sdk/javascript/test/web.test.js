@@ -142,8 +142,8 @@ test("numbers and dates are written as in en-US and UTC", () => {
 
 test("what cannot be honoured is an error that names it", () => {
   for (const [words, ...call] of [
-    ['timeZone: "Europe/Oslo"', new Date(0), "toLocaleString", "en-US", { timeZone: "Europe/Oslo" }],
-    ['month: "long"', new Date(0), "toLocaleDateString", undefined, { month: "long" }],
+    ["time zone Europe/Oslo", new Date(0), "toLocaleString", "en-US", { timeZone: "Europe/Oslo" }],
+    ["options that the build could not see", new Date(0), "toLocaleDateString", undefined, { month: "long" }],
     ["locale en-GB", new Date(0), "toLocaleTimeString", ["en-GB"]],
     ["locale de-DE", 1.5, "toLocaleString", "de-DE"],
     ['style: "currency"', 1n, "toLocaleString", "en", { style: "currency", currency: "EUR" }],
@@ -154,6 +154,6 @@ test("what cannot be honoured is an error that names it", () => {
   ]) {
     assert.throws(() => ours(...call), (error) => error instanceof RangeError && error.message.includes(words));
   }
-  assert.match(explained("ReferenceError: Intl is not defined"), /no data on locales and time zones/);
+  assert.match(explained("ReferenceError: Temporal is not defined"), /a package such as luxon/);
   assert.equal(explained("totl is not defined"), "totl is not defined");
 });

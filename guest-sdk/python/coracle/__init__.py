@@ -30,7 +30,7 @@ set timers with `after` and `at`, `cancel` them, and have a client `Wait` for an
 `Table`, whose rows are on disk. With `send` a method calls another machine or a hook, and a timer takes the `Answer`.
 
 `time`, `random`, `print` and `logging` work as ever, and show the same on all replicas. What Python has no word for is here:
-`index`, `config` and `caller`. There are no files, so import your own modules and packages at the top, not inside of functions.
+`index`, `config` and `caller`. The project's files exist only during the build, so import your own modules at the top.
 """
 
 from typing import TYPE_CHECKING

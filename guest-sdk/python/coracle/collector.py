@@ -12,8 +12,7 @@ from sys import getallocatedblocks
 
 # `coracle build` patches `getallocatedblocks` to measure the heap in units of this size.
 BLOCK_BYTES = 16
-# A full collection runs when the heap has grown by an eighth (more after failures), and by at least `MIN_GROWTH`
-# blocks.
+# A full collection runs when the heap has grown by an eighth, and by at least `MIN_GROWTH` blocks.
 EIGHTHS = 8
 MIN_GROWTH = (2 << 20) // BLOCK_BYTES
 # The default `command_fuel` suffices to traverse this many objects. A larger heap is collected only after it doubles,
@@ -21,33 +20,31 @@ MIN_GROWTH = (2 << 20) // BLOCK_BYTES
 MAX_OBJECTS = 2_600_000
 # A call receives fuel for each of its commands, up to this number of commands.
 PAID_COMMANDS = 4
-# The maximum number of attempts at a collection, and the maximum number of log entries that one attempt spans.
-MAX_TRIES = 3
-MAX_ENTRIES = 64
+# After this many entries have passed over a planned collection, the share of entries that attempt it starts to fall.
+PATIENCE = 6
+# If the fuel suffices, the probability that this many entries pass over a collection is below one in a million.
+HOPELESS_PASSES = 256
 NO_FUEL = "cyclic garbage may be accumulating: if commands have just run out of fuel, raise the limit `command_fuel`"
 
 
-def counts_the_heap() -> bool:
-    """True if the build has patched `getallocatedblocks`, which it does only for known interpreter versions."""
-    before, sample = getallocatedblocks(), bytes(256 * BLOCK_BYTES)
-    return getallocatedblocks() - before >= len(sample) // BLOCK_BYTES
+def lot_of(index: int) -> float:
+    """Maps a log index to a number from 0 to 1. No regular pattern of indexes avoids a range."""
+    for factor in 0x21F0AAAD, 0x735A2D97:
+        index = (index ^ index >> 15) * factor & 0xFFFFFFFF
+    return (index ^ index >> 15) / (1 << 32)
 
 
 class Collector:
     def __init__(self, index: Callable[[], int], blocks: Callable[[], int] = getallocatedblocks) -> None:
         self.index, self.blocks = index, blocks
-        # The smallest heap size since the last full collection, and the allowed growth in eighths.
+        # The smallest heap size since the last full collection.
         self.least = 0
-        self.growth = 1
         # The heap size after the last full collection.
         self.walked = 0
-        # The heap size after the last collection of any kind.
-        self.collected = 0
-        # The log index after which a collection is attempted, and the number of entries that the attempt spans.
+        # The log index of the last call, while a full collection is planned.
         self.planned: int | None = None
-        self.entries = 1
-        self.tries = 0
-        self.failures = 0
+        # The entries that have succeeded without attempting that collection.
+        self.passes = 0
 
     def collect(self, walks_frozen: bool = True) -> None:
         """Collects the whole heap, or only the objects that are not frozen yet."""
@@ -55,46 +52,36 @@ class Collector:
             gc.unfreeze()
         gc.collect()
         gc.freeze()
-        self.least = self.walked = self.collected = self.blocks()
-        self.growth = 1
-        self.planned, self.tries, self.failures = None, 0, 0
+        self.least = self.walked = self.blocks()
+        self.planned, self.passes = None, 0
 
     def after_commands(self, count: int) -> None:
         """Collects the objects that the call has allocated, and schedules or runs a full collection if one is due."""
         gc.collect(0)
         gc.freeze()
-        used = self.collected = self.blocks()
+        used = self.blocks()
         if self.planned is not None:
             self.attempt(self.planned, used, MAX_OBJECTS * min(count, PAID_COMMANDS))
         elif used < self.least:
             self.least = used
-        elif used - self.least > max(self.least * self.growth // EIGHTHS, MIN_GROWTH):
+        elif used - self.least > max(self.least // EIGHTHS, MIN_GROWTH):
             self.planned = self.index()
 
-    def before_query(self) -> None:
-        """Collects the garbage of earlier queries. Python's collector counts objects, and so overlooks large ones."""
-        if self.blocks() - self.collected > MIN_GROWTH:
-            gc.collect()
-            self.collected = self.blocks()
-
     def attempt(self, planned: int, used: int, objects: int) -> None:
-        """Runs a planned collection, but only directly after the entry that planned it.
+        """Runs a planned collection in some entries, and lets the others succeed.
 
-        A call that runs out of fuel is undone, so a gap in the log indexes is the only sign of a failed attempt.
+        A call that runs out of fuel leaves no trace, and a gap in the log indexes proves nothing, because refusals and
+        messages leave gaps too. With a falling share of attempts, the number of failures grows only logarithmically.
         """
-        gap = self.index() - planned
-        if gap == 0:
+        index = self.index()
+        if index == planned:
             return
-        if 0 < gap <= self.entries:
+        is_next = self.passes == 0 and index == planned + 1
+        if is_next or lot_of(index) < PATIENCE / max(self.passes, PATIENCE) / 2:
             if used >= 2 * self.walked or gc.get_freeze_count() <= objects:
                 return self.collect()
-            self.least, self.planned, self.tries = used, None, 0
+            self.least, self.planned, self.passes = used, None, 0
             return
-        self.tries += 1
-        if self.tries < MAX_TRIES:
-            # Refusals leave gaps, too.
-            self.planned, self.entries = planned + gap, min(max(gap, 1), MAX_ENTRIES)
-            return
-        logging.getLogger(__package__).warning(NO_FUEL)
-        self.least, self.growth, self.failures = used, 1 << self.failures, self.failures + 1
-        self.planned, self.entries, self.tries = None, 1, 0
+        self.planned, self.passes = index, self.passes + 1
+        if self.passes == HOPELESS_PASSES:
+            logging.getLogger(__package__).warning(NO_FUEL)

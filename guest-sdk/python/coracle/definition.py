@@ -82,7 +82,7 @@ def machine(
     module = sys.modules[cls.__module__]
     names.adopt(module)
     definition = Definition(cls, migrate, events or {}, dropped_tables)
-    # componentize-py calls this for each export after the module has run, when all annotations can be resolved.
+    # The build calls this after the module has run, when all annotations can be resolved.
     vars(module)["Machine"] = cache(definition.plugin)
     if host.environment is None:
         faults = [fault for fault in definition.examine() if not fault.unresolved]

@@ -109,8 +109,6 @@ class Dispatcher(Plugin):
         return database.run(lambda: self.answer_of(method, self.state, data), may_write=True)
 
     def query(self, request: bytes) -> bytes:
-        if self.collector:
-            self.collector.before_query()
         # Decorating this method with `refusing` would add a slow variadic call to every query.
         try:
             return self.answer(self.state, request)

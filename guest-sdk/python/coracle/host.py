@@ -1,7 +1,6 @@
 """What a machine may ask of the host."""
 
 import logging
-import os
 import random
 import sys
 from types import BuiltinMethodType, MethodType, ModuleType
@@ -108,15 +107,6 @@ def prepare_loaded_modules() -> None:
             prepare(module)
             if vars(module).get("strftime") is format_time:
                 vars(module)["strftime"] = strftime
-
-
-def reseed() -> None:
-    """Seeds Python's own generator from the log entry, so that a new instance does not repeat an earlier one's numbers.
-
-    That generator remains reachable through references that `prepare` cannot replace, such as default arguments.
-    """
-    if environment is not None:
-        random.Random.seed(vars(random)["_inst"], int.from_bytes(os.urandom(16)))
 
 
 if environment:

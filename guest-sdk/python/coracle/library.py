@@ -1,12 +1,10 @@
-"""Bundles the modules and time zones that Python normally loads on demand, because a plugin has no file system."""
+"""Bundles the standard modules that Python normally loads on demand, because a plugin has no file system."""
 
 import os
 import sys
 import zlib
-from contextlib import suppress
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
-from io import BytesIO
 from types import ModuleType
 from typing import Any
 
@@ -80,44 +78,16 @@ def take_along() -> None:
     """Puts the standard library into the plugin. The build calls this once the author's modules have run."""
     for name in COMMON:
         import_module(name)
-    if "zoneinfo" in sys.modules:
-        with suppress(ImportError):
-            take_zones_along(sys.modules["zoneinfo"], import_module("tzdata").__path__[0])
     library: Any = Library(os.path.dirname(sys.modules["encodings"].__path__[0]))
     finders: list[Any] = sys.meta_path
     finders.insert(finders.index(PathFinder), library)
 
 
-def take_zones_along(zoneinfo: Any, tzdata: str) -> None:
-    with open(f"{tzdata}/zones", encoding="utf-8") as file:
-        zones = {key: packed(f"{tzdata}/zoneinfo/{key}") for key in file.read().split()}
-
-    def load(key: str) -> BytesIO:
-        if key not in zones:
-            raise zoneinfo.ZoneInfoNotFoundError(f"No time zone found with key {key}")
-        return BytesIO(zlib.decompress(zones[key]))
-
-    zoneinfo._common.load_tzdata = load
-    zoneinfo._tzpath.available_timezones = zoneinfo.available_timezones = lambda: set(zones)
-    # The author's modules may have imported the function by its name.
-    for module in [*sys.modules.values()]:
-        if (
-            getattr(getattr(module, "__dict__", {}).get("available_timezones"), "__module__", None)
-            == "zoneinfo._tzpath"
-        ):
-            vars(module)["available_timezones"] = zoneinfo.available_timezones
-
-
 def why_missing(error: BaseException) -> str | None:
     """Explains an error that occurs only inside a plugin. Returns None for other errors."""
-    if isinstance(error, ModuleNotFoundError) and error.name:
-        if error.name.partition(".")[0] in sys.stdlib_module_names:
-            return f"Python for WebAssembly lacks the module `{error.name}`."
-        return f"A plugin has no files: import `{error.name}` at the top of a module, so that the build includes it."
-    if type(error).__name__ == "ZoneInfoNotFoundError" and isinstance(error.__context__, (ImportError, OSError)):
-        return (
-            "A plugin has time zones only if a module imports `zoneinfo` at its top, and .venv has Python's `tzdata`."
-        )
+    name = error.name if isinstance(error, ModuleNotFoundError) else None
+    if name and name.partition(".")[0] in sys.stdlib_module_names:
+        return f"Python for WebAssembly lacks the module `{name}`."
     if isinstance(error, FileNotFoundError):
-        return "A plugin has no files: read project files at the top of a module, so that the build includes the data."
+        return "A plugin has no files but those of its packages: read other files at the top of a module."
     return None

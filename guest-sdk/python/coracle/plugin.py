@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from . import host
 from .base import Form, StateError
-from .collector import Collector, counts_the_heap
+from .collector import Collector
 from .forms import export
 from .library import why_missing
 from .messages import decoder_of, encode
@@ -73,7 +73,7 @@ class Plugin:
     """What the host calls."""
 
     state: Any
-    # None where Python's own collector has to do.
+    # None in a unit test.
     collector: Collector | None = None
 
     def __init__(self, cls: Any, command: Form | None, question: Form | None):
@@ -87,7 +87,6 @@ class Plugin:
 
     @refusing(Refused)
     def init(self):
-        host.reseed()
         self.state = self.made(self.cls)
         self.begin_collecting()
 
@@ -95,7 +94,7 @@ class Plugin:
         return make()
 
     def begin_collecting(self) -> None:
-        if Err is not None and counts_the_heap():
+        if Err is not None:
             self.collector = Collector(host.index)
             self.collector.collect(walks_frozen=False)
 
@@ -116,8 +115,6 @@ class Plugin:
 
     @refusing(Refused)
     def query(self, request: bytes) -> bytes:
-        if self.collector:
-            self.collector.before_query()
         return self.on_query(self.state, request)
 
     @refusing(Refused, ValueError)
@@ -127,7 +124,6 @@ class Plugin:
 
     @refusing(Refused, ValueError)
     def restore(self, source):
-        host.reseed()
         try:
             self.state = self.made(lambda: self.cls.restore(BufferedReader(Source(source), PIECE)))
         except StateError as wrong:

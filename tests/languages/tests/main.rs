@@ -6,6 +6,7 @@ mod capacity;
 mod deployment;
 mod dev;
 mod endurance;
+mod engines;
 mod environment;
 mod examples;
 mod flawed;

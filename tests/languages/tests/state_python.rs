@@ -80,7 +80,7 @@ fn what_python_has_works_or_says_why_not(cluster: &Cluster) {
         ("codecs", true, "[1,4,4,8,20,11,6]"),
         ("late", true, "Ann 0.0"),
         ("half", true, r"\ud83d"),
-        ("package", false, "import `unseen` at the top"),
+        ("package", false, "unseen.py is not in the plugin"),
         ("ssl", false, "lacks the module `_ssl`"),
         ("zone", false, "`tzdata`"),
         ("locale", false, "lacks the locale 'de_DE.UTF-8'"),

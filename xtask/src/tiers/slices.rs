@@ -291,6 +291,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "engines",
+        about: "JavaScript and Python plugins compute what Node.js and CPython compute, also with packages",
+        minutes: 5,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "engines::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "flaws",
         about: "the plugin defects that `coracle test` must report",
         minutes: 4,

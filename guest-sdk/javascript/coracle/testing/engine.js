@@ -2,7 +2,14 @@
 
 import v8 from "node:v8";
 import vm from "node:vm";
+import { structuredClone as clone } from "../web/clone.js";
 import "./iterators.js";
+
+/** @type {typeof globalThis} Jest runs a test in a context of its own, whose `process` is only a copy. */
+export const mainGlobal = vm.runInThisContext("globalThis");
+
+// Under Jest, a clone would have the prototypes of the main context, which a machine's state cannot hold.
+if (mainGlobal !== globalThis) globalThis.structuredClone = clone;
 
 /** @type {(owner: object, name: string, value: unknown) => void} */
 function supply(owner, name, value) {

@@ -4,6 +4,7 @@ import { encoded } from "../bytes.js";
 import { running } from "../effects.js";
 import { world } from "../world.js";
 import { blockOtherCopies } from "./copies.js";
+import { mainGlobal } from "./engine.js";
 
 /** @import { Send } from "./network.js" */
 /** @import { Definition } from "./definition.js" */
@@ -42,7 +43,8 @@ export function hosted({ method, toJson }, { time, due, index, caller, config, h
 
 /** @param {number} millis */
 function stopClock(millis) {
-  const [RealDate, zone] = [Date, process.env.TZ];
+  const { env } = mainGlobal.process;
+  const [RealDate, zone] = [Date, env.TZ];
   const now = () => millis;
   globalThis.Date = new Proxy(RealDate, {
     apply: () => new RealDate(millis).toString(),
@@ -52,11 +54,11 @@ function stopClock(millis) {
   RealDate.prototype.constructor = Date;
   // A plugin's time zone is UTC. Also check half a year ahead, to detect daylight saving time.
   const isElsewhere = [0, 183].some((days) => new RealDate(millis + days * 86_400_000).getTimezoneOffset() !== 0);
-  if (isElsewhere) process.env.TZ = "UTC";
+  if (isElsewhere) env.TZ = "UTC";
   return () => {
     globalThis.Date = RealDate.prototype.constructor = RealDate;
-    if (isElsewhere && zone === undefined) delete process.env.TZ;
-    else if (isElsewhere) process.env.TZ = zone;
+    if (isElsewhere && zone === undefined) delete env.TZ;
+    else if (isElsewhere) env.TZ = zone;
   };
 }
 

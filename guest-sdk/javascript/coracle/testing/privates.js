@@ -1,6 +1,7 @@
 // Accesses private fields such as `#count` through the Node.js inspector. Plugins use generated accessors instead.
 
 import { Session } from "node:inspector";
+import { mainGlobal } from "./engine.js";
 
 /** The name of the global that passes objects to the inspector. */
 const INSPECTOR_GLOBAL = "coracleDesk";
@@ -90,10 +91,10 @@ function forEach(objects, values, statement) {
  */
 function withInspector(exposed, use) {
   if (!session) (session = new Session()).connect();
-  Reflect.set(globalThis, INSPECTOR_GLOBAL, exposed);
+  Reflect.set(mainGlobal, INSPECTOR_GLOBAL, exposed);
   try {
     use(session);
   } finally {
-    Reflect.deleteProperty(globalThis, INSPECTOR_GLOBAL);
+    Reflect.deleteProperty(mainGlobal, INSPECTOR_GLOBAL);
   }
 }

@@ -1,12 +1,12 @@
-// Replaces the locale methods, whose arguments QuickJS ignores. The replacements use `en-US` and UTC, and throw for
+// Replaces the locale methods, whose arguments QuickJS ignores. The replacements use `en-US`, and fail the call for
 // unsupported arguments.
 
 import { SENSITIVITIES, compared } from "./collation.js";
+import { AMERICAN, DateTimeFormat, withDefaults } from "./dates.js";
+import { lacksLocaleData } from "./unsupported.js";
 
 /** @typedef {string | string[] | undefined} Locales */
 /** @typedef {Record<string, any> | undefined} Options */
-
-const AMERICAN = /^en(-US)?$/i;
 
 /** Languages that sort as English does. */
 const PLAIN_ORDER = /^(?!fr-CA)(en|de|fr|it|nl|pt|id|ms|und)(-[a-z]{2})?$/i;
@@ -14,10 +14,8 @@ const PLAIN_ORDER = /^(?!fr-CA)(en|de|fr|it|nl|pt|id|ms|und)(-[a-z]{2})?$/i;
 /** Languages that change case as English does. */
 const PLAIN_CASE = /^(?!(tr|az|lt|el|hy)\b)/i;
 
-const REMEDY = "Do that in the client, or use a package that includes the locale data";
-
 /**
- * Throws a RangeError if the locale or an option is not supported.
+ * Fails the call if the locale or an option is not supported.
  * @param {string} method
  * @param {Locales} locales
  * @param {RegExp} known
@@ -26,15 +24,11 @@ const REMEDY = "Do that in the client, or use a package that includes the locale
  */
 function check(method, locales, known, options, allowed = {}) {
   const locale = Array.isArray(locales) ? locales[0] : locales;
-  if (locale !== undefined && !known.test(locale)) {
-    throw new RangeError(`${method}() does not support the locale ${locale} in a state machine. ${REMEDY}`);
-  }
+  if (locale !== undefined && !known.test(locale)) lacksLocaleData(`${method}()`, `the locale ${locale}`);
   for (const name in options) {
     const value = options[name];
     if (value === undefined || name === "localeMatcher" || allowed[name]?.includes(value)) continue;
-    throw new RangeError(
-      `${method}() does not support ${name}: ${JSON.stringify(value)} in a state machine. ${REMEDY}`,
-    );
+    lacksLocaleData(`${method}()`, `${name}: ${JSON.stringify(value)}`);
   }
 }
 
@@ -54,20 +48,23 @@ const NUMBER_OPTIONS = {
   useGrouping: EITHER,
   style: ["decimal"],
 };
-const DATE_OPTIONS = { timeZone: ["UTC", "Etc/UTC", "GMT"] };
 
 /** The rules of a call without a locale, which sorts other scripts by their code points. */
 const USUAL_ORDER = { sensitivity: "variant", numeric: false, caseFirst: "false", unknown() {} };
 
 /** @type {(letter: string) => never} */
-function unknown(letter) {
-  throw new RangeError(
-    `localeCompare() does not know where a locale sorts ${JSON.stringify(letter)} in a state machine. ${REMEDY}`,
-  );
+const unknown = (letter) => lacksLocaleData("localeCompare()", `the character ${JSON.stringify(letter)}`);
+
+/** @type {(left: string, right: string, locales: Locales, options: Options) => number} */
+export function compareText(left, right, locales, options) {
+  if (locales === undefined && options === undefined) return compared(left, right, USUAL_ORDER);
+  check("localeCompare", locales, PLAIN_ORDER, options, COLLATION_OPTIONS);
+  const { sensitivity = "variant", numeric = false, caseFirst = "false" } = options ?? {};
+  return compared(left, right, { sensitivity, numeric, caseFirst, unknown: locales ? unknown : USUAL_ORDER.unknown });
 }
 
 /** @type {(number: number | bigint, locales: Locales, options: Options) => string} */
-function numberText(number, locales, options) {
+export function numberText(number, locales, options) {
   check("toLocaleString", locales, AMERICAN, options, NUMBER_OPTIONS);
   const minDigits = options?.minimumFractionDigits ?? 0;
   const maxDigits = options?.maximumFractionDigits ?? Math.max(minDigits, 3);
@@ -98,13 +95,16 @@ const timeText = (date) =>
   `${date.getUTCHours() % 12 || 12}${date.toISOString().slice(-11, -5)} ${date.getUTCHours() < 12 ? "AM" : "PM"}`;
 
 /**
- * @type {(method: string, ...parts: ((date: Date) => string)[]) => (this: Date, locales: Locales, options:
- *   Options) => string}
+ * @type {(method: string, fields: "date" | "time" | "all", ...parts: ((date: Date) => string)[]) => (this: Date,
+ *   locales: Locales, options: Options) => string}
  */
-const dateMethod = (method, ...parts) =>
+const dateMethod = (method, fields, ...parts) =>
   function (locales, options) {
-    check(method, locales, AMERICAN, options, DATE_OPTIONS);
-    return isNaN(this.getTime()) ? "Invalid Date" : parts.map((part) => part(this)).join(", ");
+    check(method, locales, AMERICAN);
+    if (isNaN(this.getTime())) return "Invalid Date";
+    // Without options, a plugin needs no embedded patterns.
+    if (options === undefined) return parts.map((part) => part(this)).join(", ");
+    return new DateTimeFormat(locales, withDefaults(options, fields)).format(this);
   };
 
 /** @type {(method: string, plain: (this: string) => string) => (this: string, locales: Locales) => string} */
@@ -129,9 +129,9 @@ const LIST_METHODS = {
 };
 
 const DATE_METHODS = {
-  toLocaleString: dateMethod("toLocaleString", dayText, timeText),
-  toLocaleDateString: dateMethod("toLocaleDateString", dayText),
-  toLocaleTimeString: dateMethod("toLocaleTimeString", timeText),
+  toLocaleString: dateMethod("toLocaleString", "all", dayText, timeText),
+  toLocaleDateString: dateMethod("toLocaleDateString", "date", dayText),
+  toLocaleTimeString: dateMethod("toLocaleTimeString", "time", timeText),
 };
 
 const STRING_METHODS = {
@@ -140,15 +140,7 @@ const STRING_METHODS = {
 
   /** @this {string} @param {unknown} other @param {Locales} locales @param {Options} options */
   localeCompare(other, locales, options) {
-    if (locales === undefined && options === undefined) return compared(`${this}`, `${other}`, USUAL_ORDER);
-    check("localeCompare", locales, PLAIN_ORDER, options, COLLATION_OPTIONS);
-    const { sensitivity = "variant", numeric = false, caseFirst = "false" } = options ?? {};
-    return compared(`${this}`, `${other}`, {
-      sensitivity,
-      numeric,
-      caseFirst,
-      unknown: locales ? unknown : USUAL_ORDER.unknown,
-    });
+    return compareText(`${this}`, `${other}`, locales, options);
   },
 };
 

@@ -7,14 +7,13 @@ use wasm_encoder::{
     RawSection, ValType,
 };
 use wasmparser::{
-    BinaryReader, ExternalKind, FunctionBody, KnownCustom, Name, Operator, Parser, Payload, TypeRef,
+    BinaryReader, FunctionBody, KnownCustom, Name, Operator, Parser, Payload, TypeRef,
 };
 
 /// The indexes of a module's functions and globals, by name.
 #[derive(Default)]
 pub(crate) struct Indexes<'a> {
     pub(crate) imported_globals: BTreeMap<&'a str, u32>,
-    pub(crate) exported_functions: BTreeMap<&'a str, u32>,
     /// The functions in the `name` section, which stack traces use.
     pub(crate) named_functions: BTreeMap<&'a str, u32>,
     /// The index of the first function that is not imported.
@@ -42,14 +41,6 @@ impl<'a> Indexes<'a> {
                     }
                 }
                 Payload::GlobalSection(own) => found.next_global = Some(globals + own.count()),
-                Payload::ExportSection(exports) => {
-                    for export in exports {
-                        let export = export?;
-                        if export.kind == ExternalKind::Func {
-                            found.exported_functions.insert(export.name, export.index);
-                        }
-                    }
-                }
                 Payload::CustomSection(custom) => {
                     let KnownCustom::Name(names) = custom.as_known() else {
                         continue;
@@ -71,9 +62,8 @@ impl<'a> Indexes<'a> {
     }
 }
 
-/// Instructions to insert before and after a function's body. When `after` runs, the stack holds the operands that
-/// `before` pushed, followed by the function's result. `after` must leave only a result.
-#[derive(Default)]
+/// Instructions to insert before and after a function's body. When `after` runs, the stack holds the function's
+/// result.
 pub(crate) struct FunctionPatch {
     pub(crate) before: Vec<u8>,
     pub(crate) after: Vec<u8>,
@@ -88,13 +78,11 @@ pub(crate) fn code(write: impl FnOnce(&mut InstructionSink<'_>)) -> Vec<u8> {
     bytes
 }
 
-/// Returns the module with the given functions patched. If `adds_global` is set, also appends a mutable `i32` global
-/// that is initially 0.
+/// Returns the module with the given functions patched. Also appends a mutable `i32` global that is initially 0.
 pub(crate) fn patch_functions(
     module: &[u8],
     indexes: &Indexes<'_>,
     functions: &BTreeMap<u32, FunctionPatch>,
-    adds_global: bool,
 ) -> wasmparser::Result<Vec<u8>> {
     let (mut changed, mut code, mut bodies) = (Module::new(), CodeSection::new(), 0);
     for payload in Parser::new(0).parse_all(module) {
@@ -110,7 +98,7 @@ pub(crate) fn patch_functions(
                     changed.section(&code);
                 }
             }
-            (Payload::GlobalSection(_), Some((id, range))) if adds_global => {
+            (Payload::GlobalSection(_), Some((id, range))) => {
                 let data = &with_global(&module[range])?;
                 changed.section(&RawSection { id, data });
             }
@@ -152,7 +140,7 @@ fn patch_body(body: &FunctionBody<'_>, patch: &FunctionPatch) -> wasmparser::Res
         true => BlockType::Result(ValType::I32),
         false => BlockType::Empty,
     });
-    // Each `return` becomes a branch out of that block, where the operands that `before` has pushed are accessible.
+    // Each `return` becomes a branch out of that block, so that `after` runs.
     let mut depth = 0_u32;
     while !operators.eof() {
         let (operator, at) = operators.read_with_offset()?;

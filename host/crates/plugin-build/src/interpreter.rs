@@ -7,30 +7,21 @@ use wasm_encoder::{BlockType, InstructionSink, MemArg};
 use crate::bodies::{FunctionPatch, Indexes, code, patch_functions};
 use crate::module::with_modules;
 
-/// The versions that the patches support. Their CPython allocates directly from dlmalloc, and keeps no statistics.
-pub(crate) const SUPPORTED_VERSIONS: [&str; 2] = ["0.25.0", "0.25.1"];
-
 /// The linear-memory stack space to consume per level of `_Py_Dealloc`.
 ///
 /// CPython frees objects recursively, and defers the work when its 1 MiB stack is nearly full. The unpatched functions
 /// use none of that stack, so the host's stack would overflow first, after about 700 levels.
 const DEALLOC_FRAME_BYTES: i32 = 4096;
 
-/// Patches the component if `version`, the output of `componentize-py --version`, names a supported version.
-pub(crate) fn patch_component(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
-    match version
-        .split(' ')
-        .any(|word| SUPPORTED_VERSIONS.contains(&word))
-    {
-        true => with_modules(&component, patch_module),
-        false => Ok(component),
-    }
+/// Patches the interpreter, which must allocate directly from dlmalloc and keep no statistics.
+pub(crate) fn patch_component(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
+    with_modules(component, patch_module)
 }
 
 fn patch_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
     let indexes = Indexes::of(module)?;
     match changes(&indexes) {
-        Some(functions) => patch_functions(module, &indexes, &functions, true),
+        Some(functions) => patch_functions(module, &indexes, &functions),
         None => Ok(module.to_vec()),
     }
 }
@@ -115,13 +106,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_interpreter_of_a_known_release_is_changed_and_it_stays_valid() {
-        let by = |dealloc, version| patch_component(component(dealloc), version).unwrap();
-        let changed = by("_Py_Dealloc", "componentize-py 0.25.1");
-        assert_ne!(changed, component("_Py_Dealloc"));
-        wasmparser::validate(&changed).unwrap();
-        let later = by("_Py_Dealloc", "componentize-py 0.25.10");
-        assert_eq!(later, component("_Py_Dealloc"));
-        assert_eq!(by("other", "componentize-py 0.25.1"), component("other"));
+    fn only_the_interpreter_is_changed_and_it_stays_valid() {
+        let patched = |dealloc| patch_component(&component(dealloc)).unwrap();
+        assert_ne!(patched("_Py_Dealloc"), component("_Py_Dealloc"));
+        wasmparser::validate(&patched("_Py_Dealloc")).unwrap();
+        assert_eq!(patched("other"), component("other"));
     }
 }

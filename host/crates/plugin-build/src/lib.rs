@@ -2,7 +2,6 @@
 //!
 //! This crate embeds the SDKs in `guest-sdk/` and the plugin contract, so neither has to be downloaded.
 
-mod binding_leaks;
 mod bodies;
 mod clients;
 mod component;
@@ -12,6 +11,8 @@ mod language;
 mod languages;
 mod module;
 mod project;
+mod python_imports;
+mod python_paths;
 mod quickjs;
 mod reproducible;
 mod sdk_copy;

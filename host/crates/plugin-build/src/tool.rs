@@ -144,7 +144,9 @@ mod tests {
             ("zig", "0.13.0", false),
             ("zig", "0.17.1", true),
             ("javascript", "v18.19.0", false),
-            ("python", "componentize-py 0.25.1", true),
+            ("python", "componentize-py 0.25.1", false),
+            ("python", "componentize-py 0.26.0", true),
+            ("python", "componentize-py 0.26.1", false),
             ("rust", "/no/such/rustlib/wasm32-wasip2/lib", false),
         ] {
             let tools = Language::named(language).expect("a language").tools;

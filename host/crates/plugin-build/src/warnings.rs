@@ -1,8 +1,8 @@
 //! Warnings about a project's SDK and toolchain, which are shown before a build.
 
-use crate::languages::{go::GO, python::PYTHON};
+use crate::languages::go::GO;
 use crate::tool::release;
-use crate::{Project, SdkError, interpreter};
+use crate::{Project, SdkError};
 
 /// The newest Go whose private runtime symbols the SDK is tested with.
 const NEWEST_GO: [u32; 2] = [1, 26];
@@ -18,13 +18,11 @@ impl Project {
     }
 
     fn compiler_warning(&self) -> Option<String> {
-        let warning = match self.language.name {
-            name if name == GO.name => go_warning,
-            name if name == PYTHON.name => componentize_warning,
-            _ => return None,
-        };
+        if self.language.name != GO.name {
+            return None;
+        }
         // The build itself reports a compiler that is missing or too old.
-        warning(&self.language.tools.first()?.version(&self.folder)?)
+        go_warning(&self.language.tools.first()?.version(&self.folder)?)
     }
 }
 
@@ -36,19 +34,6 @@ fn go_warning(version: &str) -> Option<String> {
             "the SDK's runtime patches support Go up to {newest}, but this is Go {major}.{minor}. Garbage collection \
              is not spread over calls, so a command may run out of fuel when the state is large, and the seeding of \
              math/rand is untested. Build with Go {newest}, or use a newer release of Coracle."
-        )
-    })
-}
-
-fn componentize_warning(version: &str) -> Option<String> {
-    let supported = interpreter::SUPPORTED_VERSIONS;
-    let is_supported = version.split(' ').any(|word| supported.contains(&word));
-    (!is_supported).then(|| {
-        format!(
-            "the SDK's patches support componentize-py {}, but this is {version}. Without the patches, the plugin may \
-             leak memory in every call, and traps when it frees a long chain of objects. Run `{}`.",
-            supported.join(" and "),
-            PYTHON.tools[0].install,
         )
     })
 }
@@ -83,18 +68,5 @@ mod tests {
             constraints.iter().all(|line| line.contains(&tag)),
             "{constraints:?}"
         );
-    }
-
-    #[test]
-    fn only_unpatched_versions_of_componentize_py_get_a_warning() {
-        for (version, warns) in [
-            ("0.25.0", false),
-            ("0.25.1", false),
-            ("0.25.10", true),
-            ("0.26.0", true),
-        ] {
-            let warning = componentize_warning(&format!("componentize-py {version}"));
-            assert_eq!(warning.is_some(), warns, "{version}");
-        }
     }
 }

@@ -55,6 +55,12 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/answers.js" = "javascript/coracle/answers.js"
         "coracle/bare.js" = "javascript/coracle/bare.js"
         "coracle/bases.js" = "javascript/coracle/bases.js"
+        "coracle/build/engine.js" = "javascript/coracle/build/engine.js"
+        "coracle/build/imports.js" = "javascript/coracle/build/imports.js"
+        "coracle/build/intl.js" = "javascript/coracle/build/intl.js"
+        "coracle/build/patterns.js" = "javascript/coracle/build/patterns.js"
+        "coracle/build/zone-aliases.js" = "javascript/coracle/build/zone-aliases.js"
+        "coracle/build/zones.js" = "javascript/coracle/build/zones.js"
         "coracle/bytes.js" = "javascript/coracle/bytes.js"
         "coracle/classes.js" = "javascript/coracle/classes.js"
         "coracle/collector.js" = "javascript/coracle/collector.js"
@@ -64,6 +70,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/dispatch.js" = "javascript/coracle/dispatch.js"
         "coracle/effects.js" = "javascript/coracle/effects.js"
         "coracle/endings.js" = "javascript/coracle/endings.js"
+        "coracle/entropy.js" = "javascript/coracle/entropy.js"
         "coracle/generated.js" = "javascript/coracle/generated.js"
         "coracle/kind.js" = "javascript/coracle/kind.js"
         "coracle/lacks.js" = "javascript/coracle/lacks.js"
@@ -134,6 +141,11 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/web.js" = "javascript/coracle/web.js"
         "coracle/web/clone.js" = "javascript/coracle/web/clone.js"
         "coracle/web/collation.js" = "javascript/coracle/web/collation.js"
+        "coracle/web/dates.js" = "javascript/coracle/web/dates.js"
+        "coracle/web/intl.js" = "javascript/coracle/web/intl.js"
+        "coracle/web/patterns.js" = "javascript/coracle/web/patterns.js"
+        "coracle/web/unsupported.js" = "javascript/coracle/web/unsupported.js"
+        "coracle/web/zones.js" = "javascript/coracle/web/zones.js"
         "coracle/web/hosts.js" = "javascript/coracle/web/hosts.js"
         "coracle/web/locale.js" = "javascript/coracle/web/locale.js"
         "coracle/web/search.js" = "javascript/coracle/web/search.js"
@@ -200,7 +212,7 @@ fn install_packages(folder: &Path) -> Result<(), BuildError> {
             npm.args(["--no-audit", "--no-fund", "--loglevel=error"]),
         )?;
     }
-    let install = "npm install --save-dev componentize-qjs@0.5 esbuild";
+    let install = "npm install --save-dev --save-exact componentize-qjs@0.5.0 esbuild";
     if let Some(program) = missing() {
         return Err(BuildError::Missing { program, install });
     }

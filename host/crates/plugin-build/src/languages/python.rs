@@ -1,24 +1,42 @@
 //! Builds Python plugins.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
+use crate::python_paths::{SYSTEM_ZONES, copy_zones, package_folders};
 use crate::reproducible::python_inputs::Recorder;
-use crate::tool::{Tool, release};
-use crate::{BuildError, Language, binding_leaks, interpreter};
+use crate::tool::Tool;
+use crate::{BuildError, Language, interpreter, python_imports};
 
 static COMPONENTIZE: Tool = Tool {
     name: "componentize-py",
     calls: &[&["componentize-py"]],
     probe: &["--version"],
-    is_supported: |printed| release(printed) >= [0, 25],
-    wanted: Some("0.25 or later"),
-    install: "pip install componentize-py==0.25.1",
+    // The build patches the tool's interpreter, so every new version needs a review.
+    is_supported: |printed| printed.ends_with(" 0.26.0"),
+    wanted: Some("0.26.0"),
+    install: "pip install componentize-py==0.26.0",
 };
+
+/// The package that runs around the author's code in the plugin's interpreter.
+const BUILD_PACKAGE: &[(&str, &str)] = files!(
+    "__init__.py" = "python/coracle_build/__init__.py"
+    "archive.py" = "python/coracle_build/archive.py"
+    "entry.py" = "python/coracle_build/entry.py"
+    "failure.py" = "python/coracle_build/failure.py"
+    "files.py" = "python/coracle_build/files.py"
+    "generators.py" = "python/coracle_build/generators.py"
+    "packages.py" = "python/coracle_build/packages.py"
+    "word_size.py" = "python/coracle_build/word_size.py"
+    "zones.py" = "python/coracle_build/zones.py"
+);
+
+/// A line that the interpreter prints at every start, although it does find its library.
+const FALSE_WARNING: &str = "WARN: Could not find the standard library directory!";
 
 /// A script that quickly checks a project with the system's Python. It exits with `FOUND` for a definite error.
 const CHECK: &str = include_str!("../../sdk/python/check.py");
@@ -143,11 +161,17 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         .arg("-q")
         .arg("-d")
         .arg(scratch.path().join("wit"));
-    componentize.args(["-w", "plugin", "componentize", "main", "-p", "."]);
-    for packages in venv_packages(folder) {
+    componentize.args(["-w", "plugin"]);
+    componentize.args(binding_names(&contract));
+    componentize.args(["componentize", "coracle_build.entry", "-p", "."]);
+    for packages in package_folders(folder) {
         componentize.arg("-p").arg(packages);
     }
     let recorder = Recorder::install(scratch.path())?;
+    for (name, text) in BUILD_PACKAGE {
+        write(&recorder.folder.join("coracle_build").join(name), text)?;
+    }
+    copy_zones(SYSTEM_ZONES.as_ref(), &recorder.folder.join("zones"))?;
     componentize.arg("-p").arg(&recorder.folder);
     // componentize-py is written in Rust, and its backtrace would not help a plugin author.
     componentize.env("RUST_BACKTRACE", "0");
@@ -161,12 +185,29 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     // A closed stderr must not fail the build.
     let _ = std::io::stderr().write_all(diagnostics.as_bytes());
     match ran.status.success() {
-        true => binding_leaks::patch_component(finished(&output)?, &version)
-            .and_then(|component| interpreter::patch_component(component, &version))
+        true => python_imports::with_known_imports(&finished(&output)?)
+            .and_then(|component| interpreter::patch_component(&component))
             .map_err(|error| BuildError::Component(error.to_string()))
             .and_then(|component| recorder.append_digest(component, &[&version, &contract])),
         false => Err(failed()),
     }
+}
+
+/// Returns the options that name the bindings `wit_world.imports.log` and so on, without the contract's version.
+fn binding_names(contract: &str) -> Vec<String> {
+    let interfaces = contract.lines().filter_map(|line| {
+        let name = line.strip_prefix("interface ")?.strip_suffix(" {")?;
+        let side = if name == "machine" {
+            "export"
+        } else {
+            "import"
+        };
+        Some(format!(
+            "--{side}-interface-name=coracle:fsm/{name}@0.1.0={name}"
+        ))
+    });
+    let module = "--bindings-module=wit_world".to_owned();
+    interfaces.chain([module]).collect()
 }
 
 /// Returns whether the machine declares or drops a table. Requires both `Table[` and `table(`, because either name
@@ -185,7 +226,7 @@ fn check(folder: &Path) -> Result<(), BuildError> {
     // The compiler also finds packages through this interpreter.
     let mut python = Command::new("python3");
     python.args(["-B", "-P", "-c", CHECK]);
-    python.args(venv_packages(folder)).current_dir(folder);
+    python.args(package_folders(folder)).current_dir(folder);
     match python.stdin(Stdio::null()).output() {
         Ok(ran) if ran.status.code() == Some(FOUND) => {
             let diagnostics = with_remedy(&String::from_utf8_lossy(&ran.stderr));
@@ -197,7 +238,7 @@ fn check(folder: &Path) -> Result<(), BuildError> {
             let _ = writeln!(
                 std::io::stderr(),
                 "warning: your python3 cannot load the machine:\n{}\
-                 The build continues, because the plugin's Python 3.14 may accept this code.",
+                 The build continues, because the plugin's Python 3.15 may accept this code.",
                 String::from_utf8_lossy(&ran.stderr)
             );
             Ok(())
@@ -211,22 +252,18 @@ fn check(folder: &Path) -> Result<(), BuildError> {
     }
 }
 
-/// Returns the `site-packages` directories of the project's `.venv`, which componentize-py does not find by itself.
-fn venv_packages(folder: &Path) -> Vec<PathBuf> {
-    let pythons = std::fs::read_dir(folder.join(".venv/lib"));
-    let pythons = pythons.into_iter().flatten().flatten();
-    let packages = pythons.map(|python| python.path().join("site-packages"));
-    let mut packages: Vec<_> = packages.filter(|path| path.is_dir()).collect();
-    packages.sort();
-    packages
-}
-
 /// Extracts the plugin's error from componentize-py's output, dropping the tool's own tracebacks.
 fn extract_plugin_error(printed: &str) -> String {
     let within = printed.split_once("\nAssertionError: ");
     let within = within.and_then(|(_, rest)| rest.rsplit_once("\n\nCaused by:"));
     match within.filter(|(traceback, _)| traceback.ends_with('\n')) {
-        Some((traceback, _)) => with_remedy(traceback),
+        Some((traceback, _)) => {
+            let lines = traceback.split_inclusive('\n');
+            let own: String = lines
+                .filter(|line| !line.starts_with(FALSE_WARNING))
+                .collect();
+            with_remedy(&own)
+        }
         None => printed.to_owned(),
     }
 }
@@ -295,6 +332,8 @@ mod tests {
     fn the_author_reads_only_what_the_program_has_said() {
         let fault = "main.py, line 3: Shop.total: it needs a value to begin with\n";
         assert_eq!(extract_plugin_error(&wrapped(fault)), fault);
+        let warned = wrapped(&format!("{FALSE_WARNING} Is this correct?\n{fault}"));
+        assert_eq!(extract_plugin_error(&warned), fault);
         let own = wrapped("the tool has a fault of its own");
         assert_eq!(extract_plugin_error(&own), own);
     }

@@ -1,0 +1,18 @@
+"""Ends a call, or the build, for a reason that the author's unit tests could not have shown."""
+
+import os
+import sys
+from traceback import extract_stack, format_list
+from typing import NoReturn
+
+# The frames of the import system and of this package would only hide the author's.
+MACHINERY = ("<frozen ", os.path.dirname(__file__))
+
+
+def fail(reason: str) -> NoReturn:
+    """Exits instead of raising, because a package could catch an exception and continue with a wrong result."""
+    sys.stderr.write("Traceback (most recent call last):\n")
+    sys.stderr.writelines(format_list([it for it in extract_stack() if not it.filename.startswith(MACHINERY)]))
+    sys.stderr.write(f"{reason}\n")
+    sys.stderr.flush()
+    os._exit(1)

@@ -1,0 +1,3 @@
+"""A module that is first imported during a call."""
+
+PERCENT = 7
