@@ -55,7 +55,7 @@ def release(target: Path, machines: list[str]) -> None:
     shutil.rmtree(work, ignore_errors=True)
     out, share = work / "dist", work / "share"
     shutil.copytree(target / "clients", out / "clients")
-    tree(out, {name: ROOT / "packaging" / name for name in ["compose.yaml", "kubernetes.yaml"]})
+    tree(out, {name: ROOT / "packaging" / name for name in ["compose.yaml", "kubernetes.yaml", "kubernetes-update.sh"]})
     crates(work, out / "crates")
     # Build the native architecture first, because its executable generates the man pages without an emulator.
     for machine in sorted(machines, key=lambda name: name != platform.machine()):

@@ -1,6 +1,7 @@
 # Three nodes, in any namespace. Change `image` to where you have pushed it.
 #   kubectl create secret generic coracle --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f kubernetes.yaml
+# After a change to this file, apply it again and run kubernetes-update.sh.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,8 +43,11 @@ metadata:
 spec:
   serviceName: coracle-nodes
   replicas: 3
-  # Start the pods together, because no node becomes ready alone. Updates still replace one pod at a time.
+  # Start the pods together, because no node becomes ready alone.
   podManagementPolicy: Parallel
+  # The controller's own rolling update ignores the disruption budget, and would stop a node while another is down.
+  updateStrategy:
+    type: OnDelete
   minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: coracle}
