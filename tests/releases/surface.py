@@ -32,7 +32,7 @@ WORDS = {
 
 # Settings that a node shows only if they are set; all limits get the same value.
 OPTIONAL = {"tls.ca_key": '"ca.key"', "tls.names": '["db.example"]'}
-OPTIONAL_SINCE_0_2 = {"zone": '"a"', "allowed_origins": '["https://app.example"]'}
+OPTIONAL_AT_TOP = {"zone": '"a"', "allowed_origins": '["https://app.example"]'}
 LIMIT = "1048576"
 
 FLAG = re.compile(r"^  (?:(-\w), |    )(--[a-z-]+)(?:\[=<\S+>\])?( <\S+>)?(?:\.\.\.)?(?:  |$)", re.MULTILINE)
@@ -108,8 +108,8 @@ def routes(node: Node, commit: str) -> list[str]:
     """Takes candidate paths from the source, and asks the node which methods each supports."""
     quoted = git("grep", "-hoE", '"/[a-z0-9./{}-]+"', commit, "--", "host/*src/api/*", ":!*tests*")
     lines = set()
-    # With `{}` it is a format string.
-    for path in {it for it in quoted.decode().replace('"', "").split() if "{}" not in it}:
+    # Omit format strings, and the paths of unit tests.
+    for path in {it for it in quoted.decode().replace('"', "").split() if not re.search(r"\{(rest)?\}|/kv/", it)}:
         allowed = node.ask("OPTIONS", re.sub(r"\{\w+\}", "x", path))[1].split(",")
         last = path.rpartition("/")[2]
         for word in WORDS.get(last, [last]):
@@ -119,9 +119,8 @@ def routes(node: Node, commit: str) -> list[str]:
 
 
 def fields(node: Node) -> list[str]:
-    """Lists the body fields in the OpenAPI document, if the release has one."""
-    status, _, text = node.ask("GET", "/openapi.json")
-    schemas = json.loads(text)["components"]["schemas"] if status == 200 else {}
+    """Lists the body fields in the OpenAPI document."""
+    schemas = json.loads(node.ok("GET", "/openapi.json"))["components"]["schemas"]
     return [f"{name}.{it}" for name, schema in schemas.items() for it in schema.get("properties", {})]
 
 
@@ -149,8 +148,7 @@ def settings(node: Node, start: list[str], config: Path) -> list[str]:
     for it in json.loads(node.ok("GET", "/v1/config"))["settings"]:
         value = "own" if it["origin"] == "file" else json.dumps(it["value"])
         lines[it["key"]] = value + (" hot" if it["hot"] else "")
-    if "raft.commit_zones" in lines:
-        lines |= OPTIONAL_SINCE_0_2
+    lines |= OPTIONAL_AT_TOP
     # A node that refuses a name says which ones it knows.
     wrong = config.with_name("wrong.toml")
     for section in ("tls", "fsm", "ceilings"):
@@ -175,23 +173,20 @@ def golden(commit: str) -> list[str]:
 
 def main(commit: str, binary: str, wasm: str, port: str) -> None:
     def write(name: str, lines: list[str]) -> None:
-        if lines:
-            (HERE / commit / name).write_text("".join(f"{line}\n" for line in lines))
+        (HERE / commit / name).write_text("".join(f"{line}\n" for line in lines))
 
     pages = list(help_pages(binary, []))
     write("commands.txt", commands(pages))
     write("examples.txt", examples(pages))
-    is_first = commit == "461fb13"
-    # The formats of the first release are read by the migration, from its kept folder.
-    write("golden.sha256", [] if is_first else golden(commit))
+    write("golden.sha256", golden(commit))
     with tempfile.TemporaryDirectory() as folder:
         os.environ["CORACLE_CONTEXTS"] = f"{folder}/contexts.toml"
         cluster = Path(folder, "cluster")
-        init = [binary, "init", "--base-port", port, *(["--dir"] if is_first else [])]
+        init = [binary, "init", "--base-port", port]
         subprocess.run([*init, cluster], check=True, capture_output=True)
-        start = [binary, "start", *(["--config"] if is_first else [])]
+        start = [binary, "start"]
         configs = sorted(cluster.glob("n?/coracle.toml"))
-        token = "none" if is_first else (cluster / "admin.token").read_text().strip()
+        token = (cluster / "admin.token").read_text().strip()
         nodes = [Node(int(port) + offset, token) for offset in (1, 3, 5)]
         processes = [subprocess.Popen([*start, it], stderr=subprocess.DEVNULL) for it in configs]
         try:

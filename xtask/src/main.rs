@@ -21,7 +21,7 @@ mod reference; // the generated pages of the manual
 mod releases; // builds earlier releases
 mod runs; // runs other programs and says so
 mod seed; // where searches of this commit begin
-mod semver; // the promise for Rust items
+mod semver; // the public crates against the last release
 mod sim; // seeds and tapes of the simulator
 mod test; // runs tiers of tests
 mod tiers; // which test is in which tier

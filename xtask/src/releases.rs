@@ -7,14 +7,8 @@ use crate::{
     workspace::{cargo, git, target_folder},
 };
 
-/// The commit of the last release, 0.3.0.
-pub(crate) const LAST: &str = "642a4fd";
-
-/// The commit of release 0.2.0.
-pub(crate) const V0_2_0: &str = "bb35cae";
-
-/// The oldest release whose nodes can share a cluster with the current version.
-pub(crate) const OLDEST_PEER: &str = "944e5cb";
+/// The commit of the last release, 0.4.0.
+pub(crate) const LAST: &str = "0a26aa28";
 
 /// The environment variable that gives tests the path of an earlier release's binary.
 pub(crate) const VARIABLE: &str = "CORACLE_PREVIOUS";
@@ -27,7 +21,7 @@ const PROFILE: [(&str, &str); 3] = [
 ];
 
 /// Returns a directory with the sources of a commit.
-pub(crate) fn sources(commit: &str) -> Result<PathBuf, Failure> {
+fn sources(commit: &str) -> Result<PathBuf, Failure> {
     let folder = target_folder()?.join("releases").join(commit);
     let unpacked = folder.join("unpacked");
     if unpacked.exists() {

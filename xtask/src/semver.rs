@@ -1,9 +1,9 @@
-//! Checks that the public Rust API is compatible with a release, using `tests/releases/rust_items.py`.
+//! Checks that the version number allows the changes of the public Rust crates since the last release.
 
 use std::path::{Path, PathBuf};
 
 use crate::{
-    releases,
+    releases::LAST,
     runs::{Failure, output, step},
     workspace::{cargo, cargo_program, command, target_folder},
 };
@@ -13,14 +13,24 @@ const TOOL: &str = "cargo-semver-checks";
 /// The tool's version, which has to know the format in which the pinned toolchain's rustdoc writes JSON.
 const VERSION: &str = "0.51.0";
 
-pub(crate) fn test(release: &str) -> Result<(), Failure> {
-    let work = target_folder()?.join("semver");
-    let mut check = command("python3", "-B tests/releases/rust_items.py");
-    check.arg(tool(&work)?).arg(releases::sources(release)?);
-    check.arg(work).env("CARGO", cargo_program());
+/// The crates that the manual offers to users. All others are internal.
+const PUBLIC_CRATES: &str = "--package coracle-client --package coracle-guest";
+
+/// The versions that promise compatibility with the last release begin with this text.
+const COMPATIBLE_VERSIONS: &str = "0.4.";
+
+pub(crate) fn test() -> Result<(), Failure> {
+    let tool = tool(&target_folder()?.join("semver"))?;
+    // `coracle-guest` is released with the workspace's version, although its manifest cannot inherit that version.
+    let kind = match env!("CARGO_PKG_VERSION").starts_with(COMPATIBLE_VERSIONS) {
+        true => "minor",
+        false => "major",
+    };
+    let arguments =
+        format!("semver-checks {PUBLIC_CRATES} --baseline-rev {LAST} --release-type {kind}");
     step(
-        &format!("comparing the public items with release {release}"),
-        &mut check,
+        &format!("comparing the public crates with release {LAST}"),
+        command(tool, &arguments).env("CARGO", cargo_program()),
     )
 }
 

@@ -1,4 +1,4 @@
-//! The client programs of 0.2.0 and 0.3.0 run against today's nodes: with today's libraries in `programs`, and with the
+//! The client programs of the last release run against today's nodes: with today's libraries in `programs`, and with the
 //! libraries of their own release in `libraries`.
 //!
 //! A release has two programs in each language. Its [runner](crate::runner) comes from git with the cases of that time.
@@ -9,21 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use coracle_it::Cluster;
-use coracle_it::release::{V0_2_0, export};
+use coracle_it::release::{LAST, approved_breaks, export};
 
 use crate::installed::{Language, succeed};
 use crate::nodes::in_context;
 use crate::suite::passes_cases;
-
-const QUEUE_OUTPUT: &str = "\
-1 1
-a
-not-yet ready
-refused too late: the ticket has expired
-bad-call
-ready a
-b 1
-";
 
 const DEPOT_OUTPUT: &str = "\
 402 402
@@ -50,19 +40,19 @@ fn shell(folder: &Path, script: &str) -> Command {
 }
 
 /// Returns a new directory with the release's `tests/clients`.
-fn released_tests(release: &str, name: &str) -> PathBuf {
+fn released_tests(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     if folder.exists() {
         fs::remove_dir_all(&folder).expect("the folder of an earlier run is removed");
     }
-    export(release, "tests/clients", &folder);
+    export(LAST, "tests/clients", &folder);
     folder
 }
 
 /// Packs the release's library below `work`, and returns the path from which it is installed.
-fn released_package(language: Language, release: &str, work: &Path) -> PathBuf {
+fn released_package(language: Language, work: &Path) -> PathBuf {
     let folder = work.join("libraries");
-    export(release, "clients", &folder);
+    export(LAST, "clients", &folder);
     // Each library's license is a symbolic link to this place.
     fs::copy(repository().join("LICENSE"), work.join("LICENSE")).expect("the license is copied");
     let script = match language {
@@ -81,11 +71,7 @@ fn released_package(language: Language, release: &str, work: &Path) -> PathBuf {
 }
 
 /// Runs the program in `tests/releases`, below the directory in which a library is installed.
-fn generated_client_runs(language: Language, release: &str, installed: &Path) {
-    let (fsm, plugin, expected) = match release {
-        V0_2_0 => ("jobs", "plugins/queue.wasm", QUEUE_OUTPUT),
-        _ => ("depot", "plugins/depot-3.wasm", DEPOT_OUTPUT),
-    };
+fn generated_client_runs(language: Language, installed: &Path) {
     let script = match language {
         Language::Python => "../venv/bin/python main.py",
         Language::TypeScript => {
@@ -98,41 +84,42 @@ fn generated_client_runs(language: Language, release: &str, installed: &Path) {
             GOPROXY=off CGO_ENABLED=0 go run -buildvcs=false ."
         }
     };
-    let kept = repository().join("tests/releases").join(release);
+    let kept = repository().join("tests/releases").join(LAST);
     let cluster = Cluster::start(1);
-    cluster.coracle_ok(&["fsm", "create", fsm, &kept.join(plugin).to_string_lossy()]);
+    let plugin = kept.join("plugins/depot-3.wasm");
+    cluster.coracle_ok(&["fsm", "create", "depot", &plugin.to_string_lossy()]);
     let programs = kept.join(format!("programs/{language:?}").to_lowercase());
     let folder = installed.join("released");
     succeed(Command::new("cp").arg("-R").arg(programs).arg(&folder));
     let output = succeed(in_context(&cluster, &mut shell(&folder, script)));
-    assert_eq!(output, expected);
+    assert_eq!(output, DEPOT_OUTPUT);
 }
 
-fn passes_in(language: Language, release: &str, library: Library) {
+fn passes_in(language: Language, library: Library) {
     if !language.is_here() {
         return;
     }
-    let name = format!("{language:?}-{release}-{library:?}").to_lowercase();
-    let work = released_tests(release, &name);
+    let name = format!("{language:?}-{LAST}-{library:?}").to_lowercase();
+    let work = released_tests(&name);
     let package = match library {
         Library::Current => language.package(),
-        Library::Released => released_package(language, release, &work),
+        Library::Released => released_package(language, &work),
     };
     let folder = work.join(format!("{language:?}").to_lowercase());
     language.install_in(&folder, &package, &[]);
-    generated_client_runs(language, release, &folder);
-    passes_cases(&work.join("cases"), || {
+    generated_client_runs(language, &folder);
+    passes_cases(&work.join("cases"), &approved_breaks("cases"), || {
         language.program_in(&folder, "runner")
     });
 }
 
-fn passes_in_rust(release: &str, library: Library) {
-    let name = format!("rust-{release}-{library:?}").to_lowercase();
-    let work = released_tests(release, &name);
+fn passes_in_rust(library: Library) {
+    let name = format!("rust-{LAST}-{library:?}").to_lowercase();
+    let work = released_tests(&name);
     let workspace = match library {
         Library::Current => repository(),
         Library::Released => {
-            export(release, "", &work.join("workspace"));
+            export(LAST, "", &work.join("workspace"));
             work.join("workspace")
         }
     };
@@ -161,45 +148,38 @@ fn passes_in_rust(release: &str, library: Library) {
     cargo.args(["build", "--target-dir"]).arg(&target);
     succeed(cargo.current_dir(project));
     let runner = target.join("debug").join(name);
-    passes_cases(&work.join("cases"), || Command::new(&runner));
+    passes_cases(&work.join("cases"), &approved_breaks("cases"), || {
+        Command::new(&runner)
+    });
 }
 
 macro_rules! release {
-    ($module:ident, $commit:ident, $library:ident) => {
+    ($module:ident, $library:ident) => {
         mod $module {
-            use coracle_it::release::$commit;
-
             use crate::released::{Language, Library, passes_in, passes_in_rust};
 
             #[test]
             fn python() {
-                passes_in(Language::Python, $commit, Library::$library);
+                passes_in(Language::Python, Library::$library);
             }
 
             #[test]
             fn typescript() {
-                passes_in(Language::TypeScript, $commit, Library::$library);
+                passes_in(Language::TypeScript, Library::$library);
             }
 
             #[test]
             fn go() {
-                passes_in(Language::Go, $commit, Library::$library);
+                passes_in(Language::Go, Library::$library);
             }
 
             #[test]
             fn rust() {
-                passes_in_rust($commit, Library::$library);
+                passes_in_rust(Library::$library);
             }
         }
     };
 }
 
-mod programs {
-    release!(v0_2_0, V0_2_0, Current);
-    release!(v0_3_0, V0_3_0, Current);
-}
-
-mod libraries {
-    release!(v0_2_0, V0_2_0, Released);
-    release!(v0_3_0, V0_3_0, Released);
-}
+release!(programs, Current);
+release!(libraries, Released);

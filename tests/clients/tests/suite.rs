@@ -283,15 +283,17 @@ fn variables(cluster: &Cluster, stranger: &Cluster, fsm: &str) -> Variables {
 
 fn passes(program: impl Fn() -> Command) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases");
-    passes_cases(&folder, program);
+    passes_cases(&folder, &[], program);
 }
 
-/// Takes the runner that `program` starts through the cases in a directory.
-pub(crate) fn passes_cases(folder: &Path, program: impl Fn() -> Command) {
+/// Takes the runner that `program` starts through the cases in a directory, except the `omitted` titles.
+pub(crate) fn passes_cases(folder: &Path, omitted: &[String], program: impl Fn() -> Command) {
     let (mut shared, stranger) = (Cluster::start(3), Cluster::init(1));
     let (proxy, relay) = (Proxy::start(shared.http(1)), Relay::start(shared.http(1)));
     let mut failed = Vec::new();
-    for (number, (title, lines)) in cases(folder).into_iter().enumerate() {
+    let mut cases = cases(folder);
+    cases.retain(|(title, _)| !omitted.contains(title));
+    for (number, (title, lines)) in cases.into_iter().enumerate() {
         let (fsm, mut program) = (format!("case-{number}"), program());
         let is_alone = lines.iter().any(|line| line == "replace");
         let mut own = is_alone.then(|| Cluster::start(1));

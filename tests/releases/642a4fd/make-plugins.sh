@@ -1,5 +1,5 @@
 #!/bin/bash
-# Uses the 0.3.0 program to make plugins/, sdks/ and the generated clients in programs/ beside this script.
+# Uses the 0.3.0 program to make plugins/ and sdks/ beside this script.
 # Usage: make-plugins.sh PROGRAM [PART...], where a part is `depot` or a language
 #
 # sdks/LANGUAGE.tar.xz contains LANGUAGE.wasm, a machine with tables, and its export LANGUAGE.snapshot.
@@ -35,10 +35,6 @@ depot() {
   version 1 <"$here/programs/first_depot.rs"
   sed 's/kilograms: u64,/& #[serde(default)] fragile: bool,/; s/kilograms: id/&, fragile: true/' \
     "$here/programs/first_depot.rs" | version 2
-  for file in python/depot.py typescript/depot.ts go/depot/depot.go; do
-    mkdir -p "$(dirname "$here/programs/$file")"
-    "$program" client depot --schema "$here/plugins/depot-3.wasm" --lang "${file%%/*}" --out "$here/programs/$file"
-  done
 }
 
 save() {

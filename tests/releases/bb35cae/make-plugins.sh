@@ -1,5 +1,5 @@
 #!/bin/bash
-# Makes sdks.tar.xz, plugins/ and the generated clients in programs/ beside this script, with the program of 0.2.0.
+# Makes sdks.tar.xz and plugins/ beside this script, with the program of 0.2.0.
 # Usage: make-plugins.sh PROGRAM [FIRST_PORT]
 #
 # The archive has a template of each SDK as LANGUAGE.wasm, and an export of it as LANGUAGE.snapshot.
@@ -42,8 +42,3 @@ tar -cf - -C kept --owner=0 --group=0 . | xz -9 >"$here/sdks.tar.xz"
 
 cp kept/rust.wasm "$here/plugins/queue.wasm"
 for name in kv kv-v2; do git -C "$here" show "bb35cae:host/src/cli/demo/$name.wasm" >"$here/plugins/$name.wasm"; done
-
-for file in python/jobs.py typescript/jobs.ts go/jobs/jobs.go; do
-  mkdir -p "$(dirname "$here/programs/$file")"
-  "$program" client jobs --schema kept/rust.wasm --lang "${file%%/*}" --out "$here/programs/$file"
-done

@@ -41,13 +41,23 @@ pub fn unpack(archive: &Path, name: &str, nodes: u64) -> Cluster {
 /// # Panics
 /// If a file cannot be read or written.
 pub fn unpack_release(release: &str) -> Cluster {
-    let kept = crate::kept(release);
-    let cluster = unpack(&kept.join("folder.tar.gz"), "kept", 3);
+    unpack_with_plugins(&crate::kept(release).join("folder.tar.gz"), 3, &[release])
+}
+
+/// Like [`unpack_release`], for any archive whose fsms run plugins of these releases.
+///
+/// # Panics
+/// If a file cannot be read or written.
+pub fn unpack_with_plugins(archive: &Path, nodes: u64, releases: &[&str]) -> Cluster {
+    let cluster = unpack(archive, "kept", nodes);
     for id in cluster.ids() {
-        for plugin in fs::read_dir(kept.join("plugins")).expect("the plugins are kept") {
-            let bytes = fs::read(plugin.expect("an entry").path()).expect("a plugin");
-            let path = format!("plugins/{}.wasm", DigestHex(Sha256::digest(&bytes).into()));
-            fs::write(cluster.data(id).join(path), bytes).expect("the plugin is written");
+        for release in releases {
+            let plugins = fs::read_dir(crate::kept(release).join("plugins"));
+            for plugin in plugins.expect("the plugins are kept") {
+                let bytes = fs::read(plugin.expect("an entry").path()).expect("a plugin");
+                let path = format!("plugins/{}.wasm", DigestHex(Sha256::digest(&bytes).into()));
+                fs::write(cluster.data(id).join(path), bytes).expect("the plugin is written");
+            }
         }
         let config = fs::read_to_string(cluster.config(id)).expect("a configuration");
         let config = config + "[snapshot]\nrollback_ms = 3153600000000\n";

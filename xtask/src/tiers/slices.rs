@@ -27,11 +27,8 @@ pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
     ("mixed", "dist-build/cargo/aarch64-unknown-linux-gnu", 14),
     ("mutants", "mutants", 1),
     ("packages", "dist-build/cargo/release", 14),
-    ("rolling", "releases/642a4fd/coracle", 7),
-    ("rolling-bb35cae", "releases/bb35cae/coracle", 6),
-    ("rolling-944e5cb", "releases/944e5cb/coracle", 6),
-    ("semver", "releases/642a4fd/rustdoc.json", 15),
-    ("semver-bb35cae", "releases/bb35cae/rustdoc.json", 15),
+    ("rolling", "releases/0a26aa28/coracle", 7),
+    ("semver", "semver-checks", 15),
 ];
 
 pub(crate) const SLICES: &[Tier] = &[
@@ -348,36 +345,11 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "rolling",
-        about: "a rolling upgrade from 0.3.0, which is built from git",
-        minutes: 2,
-        programs: RELEASES,
-        rules: &[("tests/releases", "rolling::")],
-        run: |suite, tests| roll(suite, tests, releases::LAST),
-    },
-    Tier {
-        name: "rolling-bb35cae",
-        about: "a rolling upgrade from 0.2.0, and the features that it lacks",
-        minutes: 2,
-        programs: RELEASES,
-        rules: &[
-            ("tests/releases", "rolling::messages::"),
-            ("tests/releases", "rolling::tables::"),
-        ],
-        run: |suite, tests| {
-            let shared = suite.named(&["rolling::any_release::", "rolling::methods::"])?;
-            roll(suite, &[tests, &shared].concat(), releases::V0_2_0)
-        },
-    },
-    Tier {
-        name: "rolling-944e5cb",
-        about: "a rolling upgrade from 944e5cb, and the features that it lacks",
+        about: "a rolling upgrade from 0.4.0, which is built from git",
         minutes: 3,
         programs: RELEASES,
-        rules: &[("tests/releases", "rolling::features::")],
-        run: |suite, _| {
-            let tests = suite.named(&["rolling::features::", "rolling::any_release::"])?;
-            roll(suite, &tests, releases::OLDEST_PEER)
-        },
+        rules: &[("tests/releases", "rolling::")],
+        run: roll,
     },
     Tier {
         name: "sdks",
@@ -392,24 +364,24 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "old-json",
-        about: "the command line prints every JSON field that 0.2.0 and 0.3.0 printed",
-        minutes: 2,
+        about: "the command line prints every JSON field that 0.4.0 printed",
+        minutes: 1,
         programs: RELEASES,
-        rules: &[("tests/releases", "json_output::v0_")],
+        rules: &[("tests/releases", "json_output::the_")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
         name: "old-templates",
-        about: "the released templates in Rust, Go, C, C++ and Zig, with today's SDKs",
-        minutes: 15,
+        about: "the templates of 0.4.0 in Rust, Go, C, C++ and Zig, after `coracle sdk update`",
+        minutes: 8,
         programs: RELEASES,
         rules: &[("tests/releases", "templates::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
         name: "old-templates-js",
-        about: "the released templates in JavaScript and TypeScript, with today's SDK",
-        minutes: 12,
+        about: "the templates of 0.4.0 in JavaScript and TypeScript, after `coracle sdk update`",
+        minutes: 7,
         programs: RELEASES,
         rules: &[
             ("tests/releases", "templates::javascript::"),
@@ -419,43 +391,35 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "old-templates-python",
-        about: "the released templates in Python, with today's SDK",
-        minutes: 15,
+        about: "the templates of 0.4.0 in Python, after `coracle sdk update`",
+        minutes: 9,
         programs: RELEASES,
         rules: &[("tests/releases", "templates::python::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
         name: "old-programs",
-        about: "client programs of 0.2.0 and 0.3.0, with today's libraries",
-        minutes: 12,
+        about: "client programs of 0.4.0, with today's libraries",
+        minutes: 7,
         programs: &[Node, Tests("--test libraries")],
         rules: &[("tests/clients", "released::programs::")],
         run: |suite, tests| clients::build().and_then(|_| suite.run(tests, &[])),
     },
     Tier {
         name: "old-libraries",
-        about: "the client libraries of 0.2.0 and 0.3.0, against today's nodes",
-        minutes: 12,
+        about: "the client libraries of 0.4.0, against today's nodes",
+        minutes: 7,
         programs: &[Node, Tests("--test libraries")],
         rules: &[("tests/clients", "released::libraries::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
         name: "semver",
-        about: "no public Rust item of 0.3.0 is removed or changes its signature",
+        about: "the version of coracle-client and coracle-guest allows their changes since 0.4.0",
         minutes: 2,
         programs: &[],
         rules: &[],
-        run: |_, _| semver::test(releases::LAST),
-    },
-    Tier {
-        name: "semver-bb35cae",
-        about: "no public Rust item of 0.2.0 is removed or changes its signature",
-        minutes: 2,
-        programs: &[],
-        rules: &[],
-        run: |_, _| semver::test(releases::V0_2_0),
+        run: |_, _| semver::test(),
     },
     Tier {
         name: "packages",
@@ -466,7 +430,7 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |_, _| {
             dist::test(
                 std::env::consts::ARCH,
-                &["packages", "service", "manifests"],
+                &["packages", "service", "manifests", "kubernetes_update"],
             )
         },
     },
@@ -512,10 +476,10 @@ pub(crate) const SLICES: &[Tier] = &[
     },
 ];
 
-/// Runs tests of a mixed cluster with the program of a release.
-fn roll(suite: &Suite, tests: &[&Test], release: &str) -> Result<(), Failure> {
+/// Runs tests of a mixed cluster with the program of the last release.
+fn roll(suite: &Suite, tests: &[&Test]) -> Result<(), Failure> {
     // Run the tests one at a time, because each makes nodes compile plugins and fails if any command fails meanwhile.
     let alone = ("RUST_TEST_THREADS", Path::new("1"));
-    let program = releases::build(release)?;
+    let program = releases::build(releases::LAST)?;
     suite.run(tests, &[(releases::VARIABLE, &program), alone])
 }

@@ -10,7 +10,6 @@ mod layers; // which part of the server may use which
 mod limits; // what the manual says of limits
 mod manual; // the manual's index, links and references
 mod metadata; // the packages and what they use
-mod released_links; // links to the manual in earlier releases
 
 use std::path::Path;
 

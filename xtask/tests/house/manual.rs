@@ -6,9 +6,13 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::files::{File, files, files_in, none};
-use crate::released_links::is_forwarding_page;
 
 const INDEX: &str = "docs/README.md";
+
+/// Returns whether a page only points to the new location of its contents.
+fn is_forwarding_page(page: &File) -> bool {
+    page.text.contains("\nThis page has moved to [")
+}
 
 fn pages() -> Vec<File> {
     let mut pages = files(&[".md"]);
@@ -21,7 +25,7 @@ fn index() -> String {
 }
 
 /// Returns the targets of a page's links within the repository.
-pub(crate) fn links(text: &str) -> impl Iterator<Item = &str> {
+fn links(text: &str) -> impl Iterator<Item = &str> {
     let prose = text.split("```").step_by(2);
     let prose = prose.flat_map(|part| part.split('`').step_by(2));
     let links = prose.flat_map(|part| part.split("](").skip(1));
@@ -30,7 +34,7 @@ pub(crate) fn links(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the anchors of a page's headings, as GitHub makes them.
-pub(crate) fn anchors(text: &str) -> impl Iterator<Item = String> {
+fn anchors(text: &str) -> impl Iterator<Item = String> {
     let headings = text.lines().filter(|line| line.starts_with('#'));
     headings.map(|line| {
         let title = line.trim_start_matches(['#', ' ']).replace(' ', "-");

@@ -1,4 +1,5 @@
-//! With `-o json`, today's command line prints every field that a release printed, with the same type and exit code.
+//! With `-o json`, today's command line prints every field that the last release printed, with the same type and exit
+//! code, except for approved breaks.
 //!
 //! A release's `json-output.txt` is a session on three nodes. `$ LINE` runs a command once. `~ LINE` repeats a command
 //! that changes nothing, because some fields appear only when the nodes have caught up. The argument `@POINTER` is a
@@ -9,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::{env, fs};
 
-use coracle_it::release::{V0_2_0, V0_3_0};
+use coracle_it::release::{LAST, V0_2_0, V0_3_0, unapproved};
 use coracle_it::{Cluster, eventually};
 use coracle_releases::cli::{ok, run};
 use coracle_releases::kept;
@@ -116,10 +117,10 @@ fn steps(text: &str) -> Vec<(&str, Vec<&str>)> {
 
 /// Returns the session with the fields that the release prints. If a command already has fields, only those that appear
 /// again are kept, so recording several times removes the fields that depend on timing.
-fn record(release: &str, text: &str) -> String {
+fn record(text: &str) -> String {
     let mut session = Session::start();
     let version = ok(&session.cluster, "--version");
-    assert!(version.contains(release), "{version} is not {release}");
+    assert!(version.contains(&LAST[..7]), "{version} is not {LAST}");
     let mut lines = Vec::new();
     for (command, earlier) in steps(text) {
         let mut fields = session.fields_of(&command[2..]);
@@ -130,37 +131,34 @@ fn record(release: &str, text: &str) -> String {
     lines.concat()
 }
 
-fn prints_the_fields_of(release: &str) {
-    let file = kept(release).join("json-output.txt");
+#[test]
+fn the_fields_of_the_last_release_are_printed() {
+    let file = kept(LAST).join("json-output.txt");
     let text = fs::read_to_string(&file).unwrap();
-    if env::var("CORACLE_RECORD").is_ok_and(|commit| commit == release) {
-        return fs::write(file, record(release, &text)).unwrap();
+    if env::var("CORACLE_RECORD").is_ok_and(|commit| commit == LAST) {
+        return fs::write(file, record(&text)).unwrap();
     }
     let mut session = Session::start();
     let mut errors = Vec::new();
     for (command, released) in steps(&text) {
         assert!(!released.is_empty(), "`{command}` was never recorded");
         let mut compare = || {
-            let lost = missing(&released, &session.fields_of(&command[2..]));
-            let error = format!("`{command}` no longer prints {lost:?}");
-            lost.is_empty().then_some(()).ok_or(error)
+            let line = &command[2..];
+            let lost = missing(&released, &session.fields_of(line));
+            let lost = lost.iter().map(|field| format!("{line} => {field}"));
+            let lost = unapproved("json-output.txt", lost);
+            lost.is_empty().then_some(()).ok_or(lost.join("\n"))
         };
         match command.starts_with('~') {
             true => eventually("the released fields", compare),
             false => errors.extend(compare().err()),
         }
     }
-    assert!(errors.is_empty(), "{errors:#?}");
-}
-
-#[test]
-fn v0_2_0() {
-    prints_the_fields_of(V0_2_0);
-}
-
-#[test]
-fn v0_3_0() {
-    prints_the_fields_of(V0_3_0);
+    assert!(
+        errors.is_empty(),
+        "no longer printed:\n{}",
+        errors.join("\n")
+    );
 }
 
 #[test]

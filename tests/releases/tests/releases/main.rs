@@ -1,9 +1,8 @@
-//! Compatibility tests: data from earlier releases still opens, and programs written for them still work.
+//! Compatibility tests: data of every release still opens, and programs written for the last release still work.
 
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 #![allow(clippy::print_stdout, reason = "steps explain a failure")]
 
-mod closed_types;
 mod folder_642a4fd;
 mod folder_944e5cb;
 mod folder_bb35cae;

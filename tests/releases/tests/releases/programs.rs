@@ -1,27 +1,11 @@
-//! Programs that were written against the crates of each release: built with today's, and run on a node.
+//! Plugins of the first two releases: their sources read their old states, and their builds upgrade to today's.
 
-#[allow(deprecated, reason = "it was not when the program was written")]
-#[path = "../../461fb13/programs/client.rs"]
-mod client_461fb13;
-#[path = "../../642a4fd/programs/client.rs"]
-mod client_642a4fd;
-#[allow(deprecated, reason = "it was not when the program was written")]
-#[path = "../../944e5cb/programs/client.rs"]
-mod client_944e5cb;
-#[path = "../../bb35cae/programs/client.rs"]
-mod client_bb35cae;
-
-use std::fs;
 use std::path::Path;
 
-use coracle_client::{Client, Endpoint, EventFilter, EventKind, Happening, SetTenant};
+use coracle_client::{EventFilter, EventKind, Happening, SetTenant};
 use coracle_guest::TestHost;
-use coracle_it::{Cluster, TOKEN, plugin};
+use coracle_it::{Cluster, plugin};
 use coracle_releases::kept;
-
-fn endpoint(cluster: &Cluster) -> Endpoint {
-    cluster.http(1).parse().unwrap()
-}
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -29,84 +13,6 @@ fn text(path: &Path) -> &str {
 
 fn said(cluster: &Cluster, arguments: &[&str]) -> String {
     cluster.coracle_ok(arguments).trim_end().to_owned()
-}
-
-#[test]
-fn a_client_of_461fb13_runs() {
-    let cluster = Cluster::start(1);
-    let client = Client::builder(vec![endpoint(&cluster)]).token(TOKEN);
-    let seen = cluster.run(client_461fb13::run(client, fs::read(plugin("kv")).unwrap()));
-    let expected = [
-        "old runs: true",
-        r#"{"command_bytes":16}"#,
-        "Some(TooLarge)",
-        "replayed: true",
-        "fresh 1",
-        "fresh 1",
-        "fresh 1",
-        "stale 1",
-        "refused: true",
-        "told: true",
-        "learns",
-        "leads: true",
-        "removed old",
-    ];
-    assert_eq!(seen.unwrap(), expected);
-}
-
-#[test]
-fn a_client_of_944e5cb_runs() {
-    let cluster = Cluster::start(1);
-    let counter = fs::read(plugin("counter")).unwrap();
-    let seen = cluster.run(client_944e5cb::run(endpoint(&cluster), TOKEN, counter));
-    let expected = [
-        "counter",
-        "shop/sum runs with 16",
-        "429 too much",
-        "till writes",
-        "1",
-        "3",
-        "6",
-        "403 not allowed",
-        "a snapshot",
-        "6",
-        "serves 0.1.0: true",
-    ];
-    assert_eq!(seen.unwrap(), expected);
-}
-
-#[test]
-fn a_client_and_a_guest_of_0_2_0_run() {
-    let cluster = Cluster::start(1);
-    cluster.create_fsm("jobs", "release-bb35cae", &[]);
-    let seen = cluster.run(client_bb35cae::run(&cluster.client()));
-    let expected = [
-        "1 1",
-        r#""a""#,
-        "not-yet",
-        "refused",
-        "bad-call",
-        r#"ready "a""#,
-        "1",
-        "1",
-        "1 pending",
-    ];
-    assert_eq!(seen.unwrap(), expected);
-}
-
-#[test]
-fn a_client_and_a_guest_of_0_3_0_run() {
-    let cluster = Cluster::start(1);
-    let depot = fs::read(plugin("release-642a4fd")).unwrap();
-    let seen = cluster.run(client_642a4fd::run(&cluster.client(), depot));
-    let expected = [
-        "Some(1) on [1]",
-        "[1, 401]",
-        "parcels has 402 rows",
-        "parcels.town has 402 rows",
-        "open, 1 sent",
-    ];
-    assert_eq!(seen.unwrap(), expected);
 }
 
 #[test]

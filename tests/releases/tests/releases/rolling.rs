@@ -1,15 +1,11 @@
-//! A cluster of an earlier release is upgraded node by node, and goes back, while clients write.
+//! A cluster of the last release is upgraded node by node, and goes back, while clients write.
 //!
-//! `CORACLE_PREVIOUS` names its binary: 944e5cb for `features`, 0.2.0 for `messages` and `tables`, 0.3.0 for `depots`,
-//! 0.2.0 or later for `methods`, and any of them for `any_release`.
+//! `CORACLE_PREVIOUS` names the binary of that release.
 
-mod any_release;
+mod counters;
 mod depots;
-mod features;
 mod load;
-mod messages;
 mod methods;
-mod tables;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -66,19 +62,17 @@ fn start(cluster: &mut Cluster, id: u64, program: &Path) {
     wait_until_ready(cluster, id);
 }
 
-/// A node is ready while it still compiles the plugins of tenants, and one of 944e5cb while it compiles any.
+/// A node is ready while it still compiles the plugins of tenants.
 fn wait_until_ready(cluster: &Cluster, id: u64) {
     let client = cluster.client_of(&[id]);
     eventually_for(COMPILING, "the node to run all fsms", || {
         let probe = cluster
             .run(client.ready())
             .map_err(|error| error.to_string())?;
-        // The cluster that has no tokens refuses this one, and has no fsms.
         let status = cluster.run(client.list_fsms());
-        let all_run = match &status {
-            Ok(list) => list.fsms.iter().all(|fsm| fsm.state == FsmState::Running),
-            Err(error) => error.code() == Some(Code::Unauthorized),
-        };
+        let all_run = status
+            .as_ref()
+            .is_ok_and(|list| list.fsms.iter().all(|fsm| fsm.state == FsmState::Running));
         (probe.ok && all_run)
             .then_some(())
             .ok_or_else(|| format!("{probe:?}, {status:?}"))

@@ -1,18 +1,18 @@
-//! Today's binary has every command, flag, route, setting and metric that a release had. `surface.py` wrote the lists.
+//! Today's binary has every command, flag, route, setting and metric of the last release, except for approved breaks.
+//!
+//! `surface.py` wrote the lists.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
 use coracle_client::DigestHex;
+use coracle_it::release::{LAST, V0_2_0, V0_3_0, V0_4_0, approved_breaks, unapproved};
 use coracle_it::{Cluster, binary, eventually};
 use coracle_releases::http::ask;
 use coracle_releases::kept;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-
-const RELEASES: [&str; 4] = ["461fb13", "944e5cb", "bb35cae", "642a4fd"];
 
 fn list(release: &str, name: &str) -> Vec<String> {
     let text = fs::read_to_string(kept(release).join(name)).unwrap();
@@ -20,13 +20,10 @@ fn list(release: &str, name: &str) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// The lines of all releases for which `is_there` does not hold.
+/// Returns the unapproved lines of the last release for which `is_there` does not hold.
 fn gone(name: &str, is_there: impl Fn(&str) -> bool) -> Vec<String> {
-    let lines: BTreeSet<_> = RELEASES
-        .iter()
-        .flat_map(|release| list(release, name))
-        .collect();
-    lines.into_iter().filter(|line| !is_there(line)).collect()
+    let lines = list(LAST, name).into_iter();
+    unapproved(name, lines.filter(|line| !is_there(line)))
 }
 
 /// Only the parser is asked: `--help` ends a command before it does anything.
@@ -89,44 +86,40 @@ fn every_route_and_every_field_of_a_body_is_still_there() {
     };
     assert_eq!(gone("routes.txt", is_there), [""; 0]);
 
-    // 461fb13 had no description of its bodies.
-    let mut fields = ["944e5cb", "bb35cae", "642a4fd"]
-        .map(|release| list(release, "fields.txt"))
-        .concat();
-    fields.retain(|line| {
+    let has_field = |line: &str| {
         let (body, field) = line.split_once('.').unwrap();
-        description["components"]["schemas"][body]["properties"][field].is_null()
-    });
-    assert_eq!(fields, [""; 0]);
+        !description["components"]["schemas"][body]["properties"][field].is_null()
+    };
+    assert_eq!(gone("fields.txt", has_field), [""; 0]);
 }
 
 #[test]
 fn a_node_starts_with_every_setting_and_those_that_were_hot_still_are() {
-    for release in RELEASES {
-        let lines = list(release, "settings.txt");
-        let settings: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
-        let mut cluster = Cluster::init(1);
-        let mut file = fs::read_to_string(cluster.config(1)).unwrap();
-        for setting in settings.iter().filter(|setting| setting[1] != "own") {
-            file = with_setting(&file, setting[0], setting[1]);
-        }
-        fs::write(cluster.config(1), file).unwrap();
-        cluster.start_node(1);
-        cluster.wait_for_leader();
+    let approved = approved_breaks("settings.txt");
+    let mut lines = list(LAST, "settings.txt");
+    lines.retain(|line| !approved.contains(line));
+    let settings: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    let mut cluster = Cluster::init(1);
+    let mut file = fs::read_to_string(cluster.config(1)).unwrap();
+    for setting in settings.iter().filter(|setting| setting[1] != "own") {
+        file = with_setting(&file, setting[0], setting[1]);
+    }
+    fs::write(cluster.config(1), file).unwrap();
+    cluster.start_node(1);
+    cluster.wait_for_leader();
 
-        let shown = ask(cluster.http(1), "GET /v1/config", &[], b"").json();
+    let shown = ask(cluster.http(1), "GET /v1/config", &[], b"").json();
 
-        for setting in settings {
-            let (key, value) = (setting[0], setting[1]);
-            let mut all = shown["settings"].as_array().unwrap().iter();
-            let today = all.find(|setting| setting["key"] == key);
-            let today = today.unwrap_or_else(|| panic!("{key} of {release} is gone"));
-            assert!(today["hot"] == true || setting.len() == 2, "{key} was hot");
-            // A path is shown with the directory of the file.
-            if value != "own" && key != "tls.ca_key" {
-                let value: Value = serde_json::from_str(value).unwrap();
-                assert_eq!(today["value"], value, "{key} of {release}");
-            }
+    for setting in settings {
+        let (key, value) = (setting[0], setting[1]);
+        let mut all = shown["settings"].as_array().unwrap().iter();
+        let today = all.find(|setting| setting["key"] == key);
+        let today = today.unwrap_or_else(|| panic!("{key} is gone"));
+        assert!(today["hot"] == true || setting.len() == 2, "{key} was hot");
+        // A path is shown with the directory of the file.
+        if value != "own" && key != "tls.ca_key" {
+            let value: Value = serde_json::from_str(value).unwrap();
+            assert_eq!(today["value"], value, "{key}");
         }
     }
 }
@@ -175,7 +168,7 @@ fn every_metric_is_still_there_with_its_type_and_its_labels() {
 #[test]
 fn the_golden_files_of_a_release_never_change() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut changed = ["944e5cb", "bb35cae", "642a4fd"]
+    let mut changed = ["944e5cb", V0_2_0, V0_3_0, V0_4_0]
         .map(|release| list(release, "golden.sha256"))
         .concat();
     changed.retain(|line| {
@@ -184,4 +177,25 @@ fn the_golden_files_of_a_release_never_change() {
         !found.is_ok_and(|bytes| DigestHex(Sha256::digest(bytes).into()).to_string() == digest)
     });
     assert_eq!(changed, [""; 0], "what is new gets a file of its own");
+}
+
+#[test]
+fn every_approved_break_names_a_list_and_an_item_of_the_last_release() {
+    let file = kept(LAST).with_file_name("approved-breaks.txt");
+    let text = fs::read_to_string(file).unwrap();
+    let is_known = |line: &str| match line.split_once(" | ") {
+        // These items are in git, and their own tests look them up.
+        Some(("cases" | "templates", _)) => true,
+        Some((name @ "json-output.txt", item)) => {
+            let (command, field) = item.split_once(" => ").unwrap_or_default();
+            let lines = list(LAST, name);
+            let has = |wanted| lines.iter().any(|line| line.get(2..) == Some(wanted));
+            has(command) && has(field)
+        }
+        Some((name, item)) => list(LAST, name).iter().any(|line| line == item),
+        None => line.is_empty(),
+    };
+    let entries = text.lines().filter(|line| !line.starts_with('#'));
+    let unknown: Vec<_> = entries.filter(|line| !is_known(line)).collect();
+    assert_eq!(unknown, [""; 0]);
 }

@@ -1,11 +1,17 @@
-//! The templates of each release build with today's SDKs, and pass the scripts and unit tests that came with them.
+//! After `coracle sdk update`, the templates of the last release pass the scripts and unit tests that came with them.
 //!
-//! A test is named `templates::LANGUAGE::RELEASE::TEMPLATE`, such as `templates::go::v0_2_0::queue`.
+//! A test is named `templates::LANGUAGE::TEMPLATE`, such as `templates::go::queue`.
 
 use std::fs;
+use std::process::Output;
 
-use coracle_it::release::{V0_2_0, V0_3_0, export};
-use coracle_languages::{Project, succeed};
+use coracle_it::release::{LAST, approved_breaks, export};
+use coracle_languages::Project;
+use coracle_releases::folder::extract;
+use coracle_releases::kept;
+
+/// The name under which `make-plugins.sh` has created the projects in `projects.tar.xz`.
+const RECORDED_NAME: &str = "recorded";
 
 /// Returns the language's directory in `guest-sdk`, and the path of the machine in a project.
 fn machine_files(language: &str) -> (&str, String) {
@@ -30,69 +36,79 @@ fn unit_test_files(language: &str) -> Option<(&'static str, &'static str)> {
     }
 }
 
-fn passes(language: &str, release: &str, template: &str) {
-    let Some(project) = Project::new(&format!("{template}-{release}"), language, "counter") else {
-        return;
-    };
+/// Returns a project as the last release has created it, or `None` if the language's tools are missing.
+fn released_project(name: &str, language: &str) -> Option<Project> {
+    let project = Project::new(name, language, "counter")?;
+    let (folder, unpacked) = (project.folder(), tempfile::tempdir().unwrap());
+    extract(&kept(LAST).join("projects.tar.xz"), unpacked.path());
+    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(unpacked.path().join(language).join(RECORDED_NAME), &folder).unwrap();
+    // Rust projects share a target directory, so each needs its own name.
+    if language == "rust" {
+        project.edit("Cargo.toml", RECORDED_NAME, name);
+    }
+    Some(project)
+}
+
+/// Replaces the project's machine, script and unit tests with those of a released template.
+fn write_template(project: &Project, language: &str, template: &str) {
     let released = tempfile::tempdir().unwrap();
-    export(release, "guest-sdk", released.path());
+    export(LAST, "guest-sdk", released.path());
     let read = |path: String| fs::read_to_string(released.path().join(&path)).expect(&path);
     let write = |path: &str, text: &str| fs::write(project.folder().join(path), text).unwrap();
 
     let (sdk, main) = machine_files(language);
     let (_, extension) = main.rsplit_once('.').unwrap();
     let machine = read(format!("{sdk}/templates/{template}.{extension}"));
-    let unit_tests = unit_test_files(language);
-    if let Some((_, path)) = unit_tests {
-        fs::remove_file(project.folder().join(path)).unwrap();
-    }
     write(&main, &machine);
     write("script.txt", &read(format!("scripts/{template}.txt")));
-
-    // The templates of 0.2.0 had no unit tests.
-    let unit_tests = unit_tests.filter(|_| release != V0_2_0);
-    if let Some((extension, path)) = unit_tests {
+    if let Some((extension, path)) = unit_test_files(language) {
         let tests = read(format!("{sdk}/templates/tests/{template}.{extension}"));
         match path == main {
             true => write(path, &format!("{machine}\n{tests}")),
             false => write(path, &tests),
         }
     }
-    succeed(project.coracle(&["test"]));
-    if let Some(output) = unit_tests.and_then(|_| project.unit_tests(language)) {
-        succeed(output);
-    }
 }
 
-macro_rules! release {
-    ($module:ident, $commit:ident, $language:ident, [$($template:ident)+]) => {
-        mod $module {$(
+/// Updates and tests the project. Returns the output of the first step that fails.
+fn first_failure(project: &Project, language: &str) -> Option<Output> {
+    let failed = |output: Output| (!output.status.success()).then_some(output);
+    failed(project.coracle(&["sdk", "update"]))
+        .or_else(|| failed(project.coracle(&["test"])))
+        .or_else(|| unit_test_files(language).and_then(|_| failed(project.unit_tests(language)?)))
+}
+
+fn passes(language: &str, template: &str) {
+    let Some(project) = released_project(&format!("{template}-{LAST}"), language) else {
+        return;
+    };
+    write_template(&project, language, template);
+    let is_approved = approved_breaks("templates").contains(&format!("{language} {template}"));
+    let failure = first_failure(&project, language);
+    assert_eq!(
+        failure.is_some(),
+        is_approved,
+        "templates | {language} {template}: {failure:?}"
+    );
+}
+
+macro_rules! templates {
+    ($language:ident, [$($template:ident)+]) => {
+        mod $language {$(
             #[test]
             fn $template() {
-                use crate::templates::{$commit, passes};
-                passes(stringify!($language), $commit, stringify!($template));
+                super::passes(stringify!($language), stringify!($template));
             }
         )+}
     };
 }
 
 macro_rules! languages {
-    ($($language:ident)+; v0_2_0: $v0_2_0:tt, v0_3_0: $v0_3_0:tt) => {$(
-        mod $language {
-            release!(v0_2_0, V0_2_0, $language, $v0_2_0);
-            release!(v0_3_0, V0_3_0, $language, $v0_3_0);
-        }
+    ($($language:ident)+: $templates:tt) => {$(
+        templates!($language, $templates);
     )+};
 }
 
-languages! {
-    rust python javascript typescript go;
-    v0_2_0: [config counter kv ledger lock queue],
-    v0_3_0: [config counter kv ledger lock queue shop]
-}
-
-languages! {
-    c cpp zig;
-    v0_2_0: [counter kv],
-    v0_3_0: [counter kv]
-}
+languages!(rust python javascript typescript go: [config counter kv ledger lock queue shop]);
+languages!(c cpp zig: [counter kv]);

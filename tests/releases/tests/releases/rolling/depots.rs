@@ -1,4 +1,4 @@
-//! Tables, links and placed replicas work between nodes of 0.3.0 and today's.
+//! Tables, links and placed replicas work between nodes of the last release and today's.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Timers, events and waiting commands cross between nodes of 0.2.0 or 0.3.0 and today's.
+//! Timers, events and waiting commands cross between nodes of the last release and today's.
 
 use coracle_client::WatchFrom;
 use coracle_it::{Cluster, binary, eventually};
