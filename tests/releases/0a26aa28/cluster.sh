@@ -48,7 +48,7 @@ init() {
 # Repeats a command until its output matches an extended regular expression.
 await() {
   local output
-  for _ in {1..240}; do
+  for _ in {1..60}; do
     output=$("${@:2}" 2>&1) || true
     [[ $output =~ $1 ]] && return
     sleep 0.5

@@ -40,3 +40,15 @@ pub fn wait_for(cluster: &Cluster, line: &str, expected: &str) {
         is_printed.then_some(()).ok_or(format!("{output:?}"))
     });
 }
+
+/// Makes an upgraded cluster adopt today's cluster version, as soon as it knows that all nodes run today's release.
+///
+/// # Panics
+/// If that does not happen within a minute.
+pub fn adopt_cluster_version(cluster: &Cluster) {
+    eventually("the cluster version to be adopted", || {
+        let output = run(cluster, "cluster-version adopt");
+        let is_adopted = output.status.success();
+        is_adopted.then_some(()).ok_or(format!("{output:?}"))
+    });
+}

@@ -346,18 +346,19 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "rolling",
         about: "a rolling upgrade from 0.4.0, which is built from git",
-        minutes: 3,
+        minutes: 4,
         programs: RELEASES,
         rules: &[("tests/releases", "rolling::")],
         run: roll,
     },
     Tier {
         name: "sdks",
-        about: "the plugins and exports of each SDK of 0.2.0 and 0.3.0, and upgrades to today's SDKs",
-        minutes: 6,
+        about: "the plugins and exports of each SDK since 0.2.0, and upgrades to today's SDKs",
+        minutes: 10,
         programs: RELEASES,
         rules: &[
             ("tests/releases", "sdks::"),
+            ("tests/releases", "sdks_0a26aa28::"),
             ("tests/releases", "sdks_642a4fd::"),
         ],
         run: |suite, tests| suite.run(tests, &[]),

@@ -5,7 +5,7 @@ use std::fs;
 use coracle_client::LinkState;
 use coracle_it::release::V0_3_0;
 use coracle_it::{Cluster, HOOK_SECRET, HookResponse, HookServer, eventually, plugin};
-use coracle_releases::cli::{ok, run, wait_for};
+use coracle_releases::cli::{adopt_cluster_version, ok, run, wait_for};
 use coracle_releases::folder::{check_answers, extract, unpack_release};
 use coracle_releases::kept;
 use serde_json::Value;
@@ -22,7 +22,8 @@ fn wait_for_index_entries(cluster: &Cluster, expected: u64) {
     });
 }
 
-fn wait_for_backlog(cluster: &Cluster, name: &str, state: LinkState) {
+/// Waits until a link of the fsm `sender` has this state and two queued messages.
+pub(crate) fn wait_for_backlog(cluster: &Cluster, name: &str, state: LinkState) {
     eventually(&format!("two messages on the {state} link {name}"), || {
         let links = cluster.run(cluster.client().links("sender"));
         let links = links.map_err(|error| error.to_string())?;
@@ -118,6 +119,7 @@ fn the_folder_opens_with_its_rows_backfill_backlogs_and_placement() {
     assert_eq!(late, r#"[{"label":"late"}]"#);
 
     // The same source, built with today's SDK, builds the whole index and receives the old messages.
+    adopt_cluster_version(&cluster);
     fs::copy(
         plugin("release-642a4fd"),
         cluster.folder().join("next.wasm"),

@@ -6,6 +6,7 @@ mod counters;
 mod depots;
 mod load;
 mod methods;
+mod version;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

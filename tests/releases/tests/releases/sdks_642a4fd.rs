@@ -15,9 +15,9 @@ use coracle_releases::kept;
 const CODE: &str = "abcdef00-0000-4000-8000-00000000000";
 
 /// Starts a node on which the fsms `old` and `new` both have the released plugin and its exported state.
-fn restored(language: &str) -> Cluster {
+fn restored(release: &str, language: &str) -> Cluster {
     let cluster = Cluster::start(1);
-    let archive = kept(V0_3_0).join(format!("sdks/{language}.tar.xz"));
+    let archive = kept(release).join(format!("sdks/{language}.tar.xz"));
     extract(&archive, cluster.folder());
     for fsm in ["old", "new"] {
         let files = format!("{language}.wasm --from-snapshot {language}.snapshot");
@@ -82,8 +82,8 @@ fn wait_until_empty(cluster: &Cluster, fsm: &str) {
     });
 }
 
-fn bookings_continue(language: &str, main: &str) {
-    let cluster = restored(language);
+pub(crate) fn bookings_continue(release: &str, language: &str, main: &str) {
+    let cluster = restored(release, language);
     check_bookings(&cluster, "old");
     let sources = kept(V0_3_0).join("programs/bookings");
     if upgrade(&cluster, language, &sources, main) {
@@ -98,12 +98,12 @@ fn check_notes(cluster: &Cluster, fsm: &str) {
     assert_eq!(call("before key=z"), r#"["hull","boat"]"#);
 }
 
-fn notes_continue(language: &str) {
-    let cluster = restored(language);
+pub(crate) fn notes_continue(release: &str, language: &str) {
+    let cluster = restored(release, language);
     check_notes(&cluster, "old");
     let sources = cluster.folder().join("sources");
     export(
-        V0_3_0,
+        release,
         &format!("tests/languages/methods/store/{language}"),
         &sources,
     );
@@ -114,35 +114,35 @@ fn notes_continue(language: &str) {
 
 #[test]
 fn rust() {
-    bookings_continue("rust", "src/lib.rs");
+    bookings_continue(V0_3_0, "rust", "src/lib.rs");
 }
 
 #[test]
 fn python() {
-    bookings_continue("python", "main.py");
+    bookings_continue(V0_3_0, "python", "main.py");
 }
 
 #[test]
 fn javascript() {
-    bookings_continue("javascript", "main.js");
+    bookings_continue(V0_3_0, "javascript", "main.js");
 }
 
 #[test]
 fn go() {
-    bookings_continue("go", "main.go");
+    bookings_continue(V0_3_0, "go", "main.go");
 }
 
 #[test]
 fn c() {
-    notes_continue("c");
+    notes_continue(V0_3_0, "c");
 }
 
 #[test]
 fn cpp() {
-    notes_continue("cpp");
+    notes_continue(V0_3_0, "cpp");
 }
 
 #[test]
 fn zig() {
-    notes_continue("zig");
+    notes_continue(V0_3_0, "zig");
 }

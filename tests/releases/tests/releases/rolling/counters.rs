@@ -49,6 +49,7 @@ fn a_cluster_is_upgraded_and_goes_back_without_a_failed_command() {
     for id in [1, 2, 3] {
         replace_leader(&mut cluster, &load, id, &new);
     }
+    cluster.coracle_ok(&["cluster-version", "delay"]);
 
     // Write data on new nodes only, which the old nodes must read later.
     deploy(&cluster, &load, 1, 3, &counter());
