@@ -21,7 +21,7 @@ const (
 	allocatedBytesPerStep      = 6 << 10
 )
 
-// collect advances a collection that is in progress. Call it after the work of each call.
+// collect advances a collection that is in progress. Call it after the commands of each call.
 func collect() {
 	if blackenEnabled == 0 && !pace.isMarking {
 		return

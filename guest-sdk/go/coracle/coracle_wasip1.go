@@ -55,9 +55,8 @@ func applyFrame(_, size uint32) *[4]uint32 {
 func queryText(_, size uint32) *[4]uint32 {
 	defer explain()
 	out.Reset()
-	err := dispatch.query(lent[:size])
-	collect()
-	return result(err)
+	// The host undoes every query, so there is no garbage to collect.
+	return result(dispatch.query(lent[:size]))
 }
 
 //go:wasmexport coracle:fsm/machine@0.1.0#snapshot

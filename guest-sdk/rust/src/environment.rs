@@ -28,7 +28,7 @@ impl Environment {
         self.0.caller()
     }
 
-    /// Fills `bytes` with random data that is the same on every replica. In a query, the data is constant.
+    /// Fills `bytes` with random data that is the same on every replica. Each query gets fresh random data.
     pub fn random(&self, bytes: &mut [u8]) {
         self.0.random(bytes);
     }

@@ -7,7 +7,7 @@
 //! commands) and `host-fault` (unless disabled by [`NativeKvs::set_immune`]).
 //!
 //! Queries: `get KEY`, `len`, `time`, `history` (a digest of all calls to this instance), `spoil KEY` (which writes),
-//! `trap` and `fuel`.
+//! `random`, `trap` and `fuel`.
 //!
 //! Settings:
 //!
@@ -44,7 +44,7 @@ use crate::image::NativeImage;
 /// Bytes of state read or written at once.
 const CHUNK: usize = 16 << 10;
 
-/// A query instance cannot undo its queries when the number of applied commands is a multiple of this.
+/// An undo in place fails when an instance's count of touched pages is a multiple of this.
 const UNDONE_UNTIL: u64 = 16;
 
 /// A factory for [`NativeKv`] instances, with a configurable set of available plugins.
@@ -59,6 +59,7 @@ pub struct NativeKvs {
     imaged: AtomicBool,
     store: OnceLock<Arc<dyn Store>>,
     calls: Arc<AtomicU32>,
+    leak: Arc<OnceLock<&'static str>>,
 }
 
 impl NativeKvs {
@@ -112,6 +113,11 @@ impl NativeKvs {
         self.calls.load(Ordering::Relaxed)
     }
 
+    /// Describes the first query or refused command whose changes were still there when its instance was used again.
+    pub fn leak(&self) -> Option<&'static str> {
+        self.leak.get().copied()
+    }
+
     fn instantiate(&self, spec: &MachineSpec, slack: bool) -> Result<NativeKv, Fault> {
         let newest = self.newest_epoch.load(Ordering::Relaxed);
         if newest > 0 && spec.epoch > newest {
@@ -138,7 +144,10 @@ impl NativeKvs {
             caller: None,
             drawn: Draws::default(),
             next_draws: None,
-            spoiled: Vec::new(),
+            before_next: None,
+            before_last: None,
+            awaits_undo: None,
+            leak: Arc::clone(&self.leak),
             poisoned: false,
             slack,
             limits: spec.limits,
@@ -174,13 +183,25 @@ pub struct NativeKv {
     /// Each number of `draw` counts as one byte.
     drawn: Draws,
     next_draws: Option<(Draws, u32)>,
-    /// The keys that queries have written, with the values before.
-    spoiled: Vec<(String, Option<String>)>,
+    /// The state before the next call, if its undo is prepared.
+    before_next: Option<Box<Savepoint>>,
+    before_last: Option<Box<Savepoint>>,
+    /// Describes the last call, if it must be undone before the instance is used again.
+    awaits_undo: Option<&'static str>,
+    leak: Arc<OnceLock<&'static str>>,
     poisoned: bool,
     slack: bool,
     limits: Limits,
     immune: Arc<AtomicBool>,
     flaw: Arc<AtomicU32>,
+}
+
+/// The state of an instance that an undo restores.
+#[derive(Debug)]
+struct Savepoint {
+    map: BTreeMap<String, String>,
+    rows: Option<Rows>,
+    history: [u8; 32],
 }
 
 impl Machines for NativeKvs {
@@ -351,17 +372,18 @@ impl Machine for NativeKv {
 
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
         self.usable()?;
+        self.awaits_undo = Some("a query");
         let text = std::str::from_utf8(request).unwrap_or("not utf-8");
         let answer = match text.split(' ').collect::<Vec<_>>()[..] {
             ["get", key] => return Ok(self.get(key)),
             ["spoil", key] => {
-                let before = self.map.insert(key.into(), "spoiled".into());
-                self.spoiled.push((key.into(), before));
+                self.map.insert(key.into(), "spoiled".into());
                 String::new()
             }
             ["list", table] => self.step_on_rows("list", table)?,
             ["len"] => self.map.len().to_string(),
             ["time"] => environment.time.to_string(),
+            ["random"] => Digest(environment.seed).to_string(),
             ["history"] => Digest(self.history).to_string(),
             ["trap"] => return Err(self.fail(FailureClass::Trap)),
             ["fuel"] => return Err(self.fail(FailureClass::Fuel)),
@@ -370,15 +392,32 @@ impl Machine for NativeKv {
         Ok(Reply::Ok(answer.into_bytes().into()))
     }
 
-    fn undo_queries(&mut self) -> bool {
-        while let Some((key, before)) = self.spoiled.pop() {
-            match before {
-                Some(value) => self.map.insert(key, value),
-                None => self.map.remove(&key),
-            };
-        }
+    fn prepare_undo(&mut self) -> Result<(), Fault> {
+        self.usable()?;
+        self.before_next = self.is_imaged().then(|| {
+            Box::new(Savepoint {
+                map: self.map.clone(),
+                rows: self.rows.clone(),
+                history: self.history,
+            })
+        });
+        Ok(())
+    }
+
+    fn undo(&mut self) -> bool {
         // The undo fails now and then, as in a sandbox whose image is gone.
-        !self.touched.is_multiple_of(UNDONE_UNTIL) || self.touched == 0
+        let fails =
+            self.poisoned || (self.touched > 0 && self.touched.is_multiple_of(UNDONE_UNTIL));
+        let Some(before) = self.before_last.take().filter(|_| !fails) else {
+            return false;
+        };
+        Savepoint {
+            map: self.map,
+            rows: self.rows,
+            history: self.history,
+        } = *before;
+        self.awaits_undo = None;
+        true
     }
 
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
@@ -534,7 +573,12 @@ impl NativeKv {
         }
     }
 
-    fn usable(&self) -> Result<(), Fault> {
+    /// Begins any use of the instance.
+    fn usable(&mut self) -> Result<(), Fault> {
+        self.before_last = self.before_next.take();
+        if let Some(call) = self.awaits_undo.filter(|_| !self.poisoned) {
+            self.leak.get_or_init(|| call);
+        }
         if self.poisoned {
             return Err(Fault::Host("a poisoned instance was called".into()));
         }

@@ -34,6 +34,7 @@ impl Compiled {
             globals: Ok(1),
             schema: None,
             libraries: crate::libraries::Libraries::default(),
+            segments: crate::image::Segments::default(),
         };
         cache.store(&key, &code)?;
         let path = folder.join(key.file());

@@ -42,6 +42,7 @@ pub fn compiler_answers() -> [Vec<u8>; 2] {
             codes: vec![vec![2; 10]],
             memories: 1,
         },
+        segments: crate::image::Segments::default(),
     };
     let refused = StageError::Imports(vec!["env".into()]);
     [Ok(code), Err(refused)]

@@ -148,15 +148,27 @@ pub trait Machine: Send + fmt::Debug {
     /// Marks the last call as undone. The instance must then be dropped, and the next fork may reuse its memory.
     fn abandon(&mut self) {}
 
-    /// Runs a query. Never call this on the live instance: a query may change memory, so replicas would diverge.
+    /// Runs a query, which draws its random numbers from the seed of `environment`. Never call this on the live
+    /// instance: a query may change memory, so replicas would diverge.
     ///
     /// # Errors
     /// [`Fault::Failed`] or [`Fault::Host`]; a refusal is a [`Reply`].
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault>;
 
-    /// Reverts an imaged query instance to its state after its last command. Returns false on failure, after which the
-    /// instance must be dropped.
-    fn undo_queries(&mut self) -> bool {
+    /// Saves what [`undo`](Self::undo) needs to undo the next call, if the machine can.
+    ///
+    /// # Errors
+    /// Fails only on a host fault.
+    fn prepare_undo(&mut self) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    /// Undoes the last command call or query in place. The instance is then exactly as it was before that call, except
+    /// for its count of fuel.
+    ///
+    /// Returns false if the call has failed, was not [prepared](Self::prepare_undo), or cannot be undone for a reason
+    /// that may differ between replicas. The instance must then be dropped.
+    fn undo(&mut self) -> bool {
         false
     }
 

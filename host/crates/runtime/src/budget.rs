@@ -140,6 +140,11 @@ impl Share {
         }
     }
 
+    /// Returns `bytes` of the reservation to the budget.
+    pub(crate) fn shrink(&mut self, bytes: u64) {
+        self.set(self.bytes.saturating_sub(bytes));
+    }
+
     /// Reserves up to `bytes` more, and returns the amount reserved.
     pub(crate) fn grow_up_to(&mut self, bytes: u64) -> u64 {
         let Budget { limit, used, .. } = &*self.budget;

@@ -19,7 +19,7 @@ use crate::epoch::Epoch;
 use crate::exports::{Description, Guest};
 use crate::frames::{self, MEASURED};
 use crate::functions::Functions;
-use crate::image::{self, Obstacle};
+use crate::image::{self, Obstacle, Segments};
 use crate::inspect::{Inspection, inspect};
 use crate::libraries::{Libraries, Loaded, Split, split};
 use crate::lines::Lines;
@@ -52,6 +52,7 @@ pub(crate) struct Compiled {
     pub(crate) schema: Option<Vec<u8>>,
     /// The core modules that `code` imports.
     pub(crate) libraries: Libraries,
+    pub(crate) segments: Segments,
 }
 
 impl Compiled {
@@ -103,9 +104,9 @@ fn compile_on_this_thread(
         true => image::instrument(&instrumented, &inspection)?,
         false => Err(Obstacle::Epoch),
     };
-    let (instrumented, globals) = match imaged {
-        Ok((bytes, globals)) => (bytes, Ok(globals)),
-        Err(obstacle) => (instrumented, Err(obstacle)),
+    let ((instrumented, segments), globals) = match imaged {
+        Ok((bytes, globals)) => (Segments::extract(bytes, &inspection)?, Ok(globals)),
+        Err(obstacle) => ((instrumented, Segments::default()), Err(obstacle)),
     };
     let lines = Lines::read(bytes, &instrumented).unwrap_or_default();
     let mut config = deterministic_config(&options.epoch);
@@ -139,7 +140,8 @@ fn compile_on_this_thread(
         0,
         Lines::default(),
         globals,
-    )?;
+    )?
+    .with_segments(segments)?;
     let (Description { name, version }, schema) = guest.describe(&Limits::default())?;
     let code = component.serialize().map_err(compile_error)?;
     if converts_strings(&code) || libraries.codes.iter().any(|code| converts_strings(code)) {
@@ -154,6 +156,7 @@ fn compile_on_this_thread(
         globals,
         schema,
         libraries,
+        segments: guest.segments,
     };
     compiled.schema(&options.epoch)?;
     Ok(compiled)

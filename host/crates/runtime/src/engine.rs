@@ -382,7 +382,8 @@ fn load(
         compiled.instance_bytes,
         compiled.lines,
         compiled.globals,
-    )?;
+    )?
+    .with_segments(compiled.segments)?;
     guest.schema = schema.map(Arc::new);
     Ok(Plugin::new(compiled.name, compiled.version, guest))
 }

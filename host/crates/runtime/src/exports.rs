@@ -17,7 +17,7 @@ use crate::budget::{Budgets, Share};
 use crate::engine::MEMORY_RESERVATION;
 use crate::epoch::Epoch;
 use crate::fault::classify;
-use crate::image::{Body, Memory, Obstacle, with_memories};
+use crate::image::{Body, Memory, Obstacle, Segments, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
 use crate::inspect::{CALLER, MACHINE, METHODS, ROWS, STORE};
 use crate::libraries::Loaded;
@@ -147,8 +147,18 @@ pub(crate) struct Guest {
     log_limiter: Arc<LogLimiter>,
     pub(crate) timer_log: TimerLog,
     lines: Arc<Lines>,
-    /// The memory that the machine code takes.
-    _code: Share,
+    /// The initial contents of the memories, as far as they are not in the machine code.
+    pub(crate) segments: Segments,
+    /// The memory that the machine code and the segments take.
+    code: Share,
+}
+
+/// What a new instance is created for.
+pub(crate) enum Purpose {
+    /// The guest will start from its initial memory.
+    Start,
+    /// An image will replace its memories, which reuse these memories of a former instance.
+    Fork(Vec<Memory>),
 }
 
 impl Guest {
@@ -195,18 +205,27 @@ impl Guest {
             log_limiter: Arc::default(),
             timer_log: TimerLog::default(),
             lines: Arc::new(lines),
-            _code: code,
+            segments: Segments::default(),
+            code,
         })
     }
 
+    /// Adds the segments that were extracted from the component.
+    pub(crate) fn with_segments(mut self, segments: Segments) -> Result<Self, StageError> {
+        let reserved = self.code.grow(segments.bytes());
+        reserved.map_err(|none| StageError::NoMemory(none.to_string()))?;
+        self.segments = segments;
+        Ok(self)
+    }
+
     /// Creates an instance in its own store, using part of the start fuel and a constant environment. `is_frozen`
-    /// reserves memory for images, if the plugin allows them. `reusable_memories` holds memories to reuse.
+    /// reserves memory for images, if the plugin allows them.
     pub(crate) fn instantiate(
         &self,
         limits: &Limits,
         settings: Settings,
         is_frozen: bool,
-        reusable_memories: Vec<Memory>,
+        purpose: Purpose,
         (speaker, is_silent): (Option<Arc<dyn Speaker>>, bool),
     ) -> Result<(Store<Data>, Functions, Option<Body>), Fault> {
         let engine = self.pre.engine();
@@ -234,8 +253,12 @@ impl Guest {
         store.set_max_component_handles(MAX_HANDLES);
         store.set_hostcall_fuel(copied_bytes(limits.reply_bytes));
         store
-            .set_fuel(limits.start_fuel)
+            .set_fuel(limits.start_fuel.saturating_sub(self.segments.bytes()))
             .map_err(|error| Fault::Host(format!("{error:#}")))?;
+        let (reusable_memories, segments) = match purpose {
+            Purpose::Start => (Vec::new(), Some(&self.segments)),
+            Purpose::Fork(memories) => (memories, None),
+        };
         let (bound, memories) =
             with_memories(reusable_memories, || self.pre.instantiate(&mut store))
                 .map_err(|error| classify(&error, store.data_mut()))?;
@@ -245,9 +268,13 @@ impl Guest {
                     .into(),
             )
         })?;
-        let body = self
-            .globals
-            .map(|globals| Body::new(bound, memories, globals));
+        let body = self.globals.map(|globals| {
+            let mut body = Body::new(bound, memories, globals);
+            if let Some(segments) = segments {
+                body.initialise(segments);
+            }
+            body
+        });
         Ok((store, functions, body.ok()))
     }
 
@@ -280,7 +307,7 @@ impl Guest {
                 limits,
                 Settings::default(),
                 false,
-                Vec::new(),
+                Purpose::Start,
                 (None, false),
             )
             .map_err(|fault| StageError::of(fault, StageError::Instantiate))?;

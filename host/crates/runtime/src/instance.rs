@@ -21,12 +21,14 @@ use wasmtime::Store;
 use wasmtime::component::TypedFunc;
 
 use crate::exchange::{with_sink, with_source};
-use crate::exports::{ApplyResult, Functions, Guest, QueryResult, StartResult, copied_bytes};
+use crate::exports::{
+    ApplyResult, Functions, Guest, Purpose, QueryResult, StartResult, copied_bytes,
+};
 use crate::fault::{classify, failed};
-use crate::image::{Body, InstanceImage, Kind, Memory, UndoOutcome};
+use crate::image::{Body, InstanceImage, Kind};
 use crate::imports::{SinkHandle, SourceHandle};
 use crate::log_limiter::Speaker;
-use crate::random::{CONSTANT, Call, Random};
+use crate::random::{Call, Random};
 use crate::stage::Plugin;
 use crate::store::{Data, StateFuel};
 use crate::tables::Tables;
@@ -108,13 +110,13 @@ impl Plugin {
         let tables = Tables::of(&self.guest, Some(rows), false)?;
         match source {
             None => {
-                let mut instance = self.instantiate(spec, (slack, is_silent), Vec::new())?;
+                let mut instance = self.instantiate(spec, (slack, is_silent), Purpose::Start)?;
                 instance.store.data_mut().tables = tables;
                 instance.init(environment)?;
                 Ok(instance)
             }
             Some(source) => with_source(source, |port| {
-                let mut instance = self.instantiate(spec, (slack, is_silent), Vec::new())?;
+                let mut instance = self.instantiate(spec, (slack, is_silent), Purpose::Start)?;
                 instance.store.data_mut().tables = tables;
                 instance.store.data_mut().source = Some(port);
                 let restored = instance.restore(environment);
@@ -140,12 +142,9 @@ impl Plugin {
             true => Default::default(),
             false => image.inherit(),
         };
-        let mut instance = self.instantiate(spec, (slack, true), left)?;
+        let mut instance = self.instantiate(spec, (slack, true), Purpose::Fork(left))?;
         let body = instance.body.as_mut().ok_or_else(not_imaged)?;
         body.load_image(&mut instance.store, image, inheritance)?;
-        if slack {
-            body.enable_query_undo(image, &self.guest.budgets);
-        }
         instance.store.data_mut().tables = tables;
         instance.last = image.last;
         instance.set_silent(false);
@@ -156,7 +155,7 @@ impl Plugin {
         &self,
         spec: &MachineSpec,
         (slack, is_silent): (bool, bool),
-        left: Vec<Memory>,
+        purpose: Purpose,
     ) -> Result<Instance, Fault> {
         let compiled = self.guest.epoch.number;
         if compiled != spec.epoch {
@@ -176,7 +175,7 @@ impl Plugin {
             &limits,
             settings,
             !slack,
-            left,
+            purpose,
             (self.speaker.clone(), is_silent),
         );
         let (store, functions, body) = made?;
@@ -189,6 +188,8 @@ impl Plugin {
             fuel_used: 0,
             last: (0, 0),
             next_draws: None,
+            undo_of_next: None,
+            undo_of_last: None,
             poisoned: false,
             slack,
             speaker: self.speaker.clone(),
@@ -213,11 +214,21 @@ pub struct Instance {
     last: (u64, u32),
     /// In a replay, the next call's random bytes and the spare stream that follows them.
     next_draws: Option<(Draws, u32)>,
+    /// What undoing the next call needs, if `prepare_undo` has set a savepoint for it.
+    undo_of_next: Option<Undo>,
+    undo_of_last: Option<Undo>,
     poisoned: bool,
     /// Whether it is a query instance, which has wider limits.
     slack: bool,
     /// The fsm for which it runs, if it runs on a node.
     speaker: Option<Arc<dyn Speaker>>,
+}
+
+/// The host's part of the state before a call. The guest's part is in the savepoint of its [`Body`].
+struct Undo {
+    last: (u64, u32),
+    /// The rows, if the call may change them.
+    rows: Option<Rows>,
 }
 
 impl Instance {
@@ -306,49 +317,29 @@ impl Instance {
         Ok(replies)
     }
 
-    /// Makes a call that applies commands, and counts the pages that it touches.
-    fn with_page_count<T>(
+    /// Makes a call that applies commands. If it fails, the next fork may reuse the memories.
+    fn with_commands<T>(
         &mut self,
         call: impl FnOnce(&mut Self) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         self.check_usable()?;
-        self.body.iter_mut().for_each(Body::before_command);
-        let before = (self.is_imaged() && !self.slack).then(page_faults);
         let replies = call(self);
-        if let (Some(body), Some(before)) = (&mut self.body, before) {
-            body.faults += page_faults().saturating_sub(before);
-            if self.poisoned {
-                body.leave();
-            }
+        if let Some(body) = self.body.as_mut().filter(|_| self.poisoned && !self.slack) {
+            body.leave();
         }
         replies
     }
 
-    fn try_to_undo_queries(&mut self) -> Result<bool, Fault> {
-        self.check_usable()?;
+    fn try_to_undo(&mut self, undo: Undo) -> Result<bool, Fault> {
         let body = self.body.as_mut().ok_or_else(not_imaged)?;
-        match body.undo_queries(&mut self.store)? {
-            UndoOutcome::InPlace => Ok(true),
-            UndoOutcome::Impossible => Ok(false),
-            UndoOutcome::Grown => {
-                let (data, log_handle) = (self.store.data(), (self.speaker.clone(), true));
-                let settings = Arc::clone(&data.settings);
-                let (mut store, functions, fresh) = (self.guest).instantiate(
-                    &data.limits,
-                    settings,
-                    false,
-                    Vec::new(),
-                    log_handle,
-                )?;
-                let mut fresh = fresh.ok_or_else(not_imaged)?;
-                let is_undone = fresh.take_over(&mut store, body)?;
-                store.data_mut().tables = self.store.data_mut().tables.take();
-                (self.store, self.functions) = (store, functions);
-                (self.body, self.query) = (Some(fresh), None);
-                self.set_silent(false);
-                Ok(is_undone)
-            }
+        if !body.restore_savepoint(&mut self.store)? {
+            return Ok(false);
         }
+        self.last = undo.last;
+        if let Some(rows) = undo.rows {
+            self.replace_rows(rows)?;
+        }
+        Ok(true)
     }
 
     fn call_snapshot(&mut self, environment: &Environment) -> Result<(), Fault> {
@@ -401,6 +392,7 @@ impl Instance {
         copied: u64,
     ) -> Result<(), Fault> {
         self.check_usable()?;
+        self.undo_of_last = self.undo_of_next.take();
         self.store
             .data_mut()
             .begin_call(environment, random, fuel_from);
@@ -419,6 +411,9 @@ impl Instance {
     fn allow_writes(&mut self) {
         if let Some(tables) = &mut self.store.data_mut().tables {
             tables.is_writable = true;
+            if let Some(undo) = &mut self.undo_of_last {
+                undo.rows = Some(tables.rows.clone());
+            }
         }
         self.raise_copy_budget();
     }
@@ -449,7 +444,11 @@ impl Instance {
         &mut self,
         call: impl FnOnce(&mut Store<Data>) -> wasmtime::Result<T>,
     ) -> Result<T, Fault> {
+        let faults = self.body.as_ref().map(|_| page_faults());
         let result = call(&mut self.store);
+        if let (Some(body), Some(before)) = (&mut self.body, faults) {
+            body.note_call(page_faults().saturating_sub(before));
+        }
         self.store.data_mut().end_call();
         result.map_err(|error| {
             self.poisoned = true;
@@ -460,9 +459,7 @@ impl Instance {
 
 impl Machine for Instance {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        self.with_page_count(|instance| {
-            instance.call_apply(environment, frame, None, read_outcomes)
-        })
+        self.with_commands(|instance| instance.call_apply(environment, frame, None, read_outcomes))
     }
 
     fn schema(&self) -> Option<Arc<Schema>> {
@@ -484,7 +481,7 @@ impl Machine for Instance {
             .is_none_or(|output| output.is_silent());
         let logged = group.filter(|_| !self.slack && !is_silent && timer_log::is_wanted());
         let logged = logged.map(|group| (group, origin.clone()));
-        let returned = self.with_page_count(|instance| {
+        let returned = self.with_commands(|instance| {
             instance.call_apply(environment, frame, Some(origin), read_returns)
         });
         if let Some((group, origin)) = logged {
@@ -499,6 +496,7 @@ impl Machine for Instance {
     }
 
     fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
+        self.undo_of_last = None;
         let tables = self.store.data_mut().tables.as_mut();
         let tables = tables.ok_or_else(|| Fault::Host("the plugin has no tables".into()))?;
         tables.rows = rows;
@@ -514,13 +512,8 @@ impl Machine for Instance {
         }
     }
 
-    /// Runs a query with constant randomness and the time of `environment`.
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
-        self.check_usable()?;
-        if let Some(body) = &mut self.body {
-            body.before_query(&mut self.store)?;
-        }
-        let random = Random::new(&CONSTANT, Call::Query, 0);
+        let random = Random::new(environment, Call::Query, 0);
         let query_fuel = self.limits().query_fuel;
         self.begin(
             environment,
@@ -559,10 +552,27 @@ impl Machine for Instance {
         })
     }
 
-    fn undo_queries(&mut self) -> bool {
-        let is_undone = self.try_to_undo_queries().unwrap_or(false);
-        self.poisoned = !is_undone;
-        is_undone
+    fn prepare_undo(&mut self) -> Result<(), Fault> {
+        self.check_usable()?;
+        (self.undo_of_next, self.undo_of_last) = (None, None);
+        let Some(body) = &mut self.body else {
+            return Ok(());
+        };
+        // A query instance undoes every query, whereas most commands are kept.
+        let is_set = body.set_savepoint(&mut self.store, &self.guest.budgets, !self.slack);
+        self.poisoned = is_set.is_err();
+        let (last, rows) = (self.last, None);
+        self.undo_of_next = is_set?.then_some(Undo { last, rows });
+        Ok(())
+    }
+
+    fn undo(&mut self) -> bool {
+        let Some(undo) = self.undo_of_last.take().filter(|_| !self.poisoned) else {
+            return false;
+        };
+        let is_undone = self.try_to_undo(undo);
+        self.poisoned = is_undone.is_err();
+        is_undone.unwrap_or(false)
     }
 
     fn drawn(&self) -> Draws {
@@ -604,6 +614,7 @@ impl Machine for Instance {
 
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
         self.check_usable()?;
+        (self.undo_of_next, self.undo_of_last) = (None, None);
         let body = self.body.as_mut().ok_or_else(not_imaged)?;
         let frozen = body.freeze(&mut self.store, &self.guest.budgets, self.last);
         self.poisoned = frozen.is_err();

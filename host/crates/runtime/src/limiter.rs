@@ -60,6 +60,12 @@ impl Limiter {
         self.memory
     }
 
+    /// Takes back `bytes` of memory that an undone call was granted.
+    pub(crate) fn release(&mut self, bytes: u64) {
+        self.memory -= bytes;
+        self.share.shrink(self.reservation_factor * bytes);
+    }
+
     /// Clears the refusals of earlier calls, which must not affect this call's classification.
     pub(crate) fn begin_call(&mut self) {
         self.refused = false;

@@ -123,6 +123,7 @@ impl NativeKv {
                 },
             );
             if all[position].needs_undo {
+                self.awaits_undo = Some("a command that refused or waited");
                 break;
             }
         }

@@ -56,7 +56,7 @@ macro_rules! mutants_with_machines {
         RefusalNotUndone "refusal-not-undone"
             "An instance goes on behind a refusal that has changed it."
             "host/crates/driver/src/fsm/executor.rs":
-                "self.spent.undone += 1; self.guest.abandon();" => "self.spent.undone += 1;"
+                "self.spent.undone += 1; self.guest.undo();" => "self.spent.undone += 1;"
         UndoneRepeated "undone-repeated"
             "A rebuild repeats commands that were undone."
             "host/crates/driver/src/fsm/replicated.rs":

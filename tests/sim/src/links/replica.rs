@@ -151,7 +151,13 @@ impl<Files: SnapshotStore + 'static> Replica<Files> {
         let mut reader = Reader::new(self.group, context, published, ReaderOptions::default());
         let mut numbers = [0; N];
         for (number, key) in numbers.iter_mut().zip(keys) {
-            let read = reader.query(Clocks::default(), 0, format!("get {key}").as_bytes(), None);
+            let read = reader.query(
+                Clocks::default(),
+                [0; 32],
+                0,
+                format!("get {key}").as_bytes(),
+                None,
+            );
             if let (_, Reply::Ok(text)) = read.ok()? {
                 *number = String::from_utf8_lossy(&text).parse().unwrap_or(0);
             }

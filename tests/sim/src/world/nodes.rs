@@ -377,6 +377,7 @@ impl World {
             }
         }
         self.check_tables(node, &status)?;
+        self.check_isolation(node)?;
         self.keep_quarantine(node, &status);
         let applied = status.applied;
         self.poisoned.applied(&status);

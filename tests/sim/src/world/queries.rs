@@ -60,10 +60,17 @@ impl World {
             monotonic: now,
             wall,
         };
-        let answer = reader.query(clocks, query.min_index, query.body.as_bytes(), None);
+        let answer = reader.query(
+            clocks,
+            [0; 32],
+            query.min_index,
+            query.body.as_bytes(),
+            None,
+        );
         if reader.status().differences > 0 {
             return violated("reader", format!("{node} {group}: {answer:?}"));
         }
+        self.check_isolation(node)?;
         if answer.is_ok() {
             self.serves(node, group)?;
         }
@@ -85,6 +92,19 @@ impl World {
         }
         self.found(waiter, found);
         Ok(())
+    }
+
+    /// Checks that no instance of this node was called, frozen or saved while it still had the changes of a query, or of
+    /// a command that refused or waited.
+    pub(super) fn check_isolation(&self, node: NodeId) -> Check {
+        let process = self.processes.get(&node);
+        match process.and_then(|process| process.plugins.leak()) {
+            Some(call) => violated(
+                "all or nothing",
+                format!("{node} has used an instance again without undoing {call}"),
+            ),
+            None => Ok(()),
+        }
     }
 
     fn found(

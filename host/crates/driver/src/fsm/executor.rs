@@ -1,6 +1,7 @@
 //! Runs one entry's calls into a machine with methods, and keeps or undoes each call.
 //!
-//! To undo a call, the instance is rebuilt from an image and the calls kept since that image.
+//! A call is undone in place if possible. Otherwise, the instance is rebuilt from an image and the calls kept since
+//! that image.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls.
 
@@ -73,6 +74,7 @@ impl<'a> EntryExecutor<'a> {
         call: &Call,
     ) -> Result<Result<Vec<Returned>, Failure>, StopReason> {
         self.ensure_instance()?;
+        self.guest.prepare_undo()?;
         let called = self.guest.call_methods(self.environment, call)?;
         let called = called.and_then(|(mut returned, fuel)| {
             let schema = self.guest.schema();
@@ -115,11 +117,11 @@ impl<'a> EntryExecutor<'a> {
         self.equal_timers.keep();
     }
 
-    /// Undoes the last call by dropping the instance, which is rebuilt when next needed.
+    /// Undoes the last call in place, or by dropping the instance, which is then rebuilt when next needed.
     pub(super) fn undo(&mut self) {
         self.spent.wasted += self.fuel;
         self.spent.undone += 1;
-        self.guest.abandon();
+        self.guest.undo();
     }
 
     /// Leaves the guest in the state after the kept calls, and returns the cost of all calls.

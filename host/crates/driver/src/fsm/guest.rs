@@ -21,7 +21,7 @@ use super::baseline::ImageBaseline;
 use super::effects::{Failure, Output};
 use super::instance::{FrozenImage, Instance};
 use super::options::{
-    Backlog, MAX_FREEZE_DOUBLINGS, SMALL_FSM_BYTES, WorkerContext, WorkerOptions,
+    Backlog, MAX_FREEZE_DOUBLINGS, PREPARED_CALLS, SMALL_FSM_BYTES, WorkerContext, WorkerOptions,
 };
 use super::output_mark::OutputMark;
 use super::shared::Published;
@@ -52,6 +52,8 @@ pub(super) struct Guest {
     unfrozen: Backlog,
     /// The number of periodic freezes since a call last failed or was undone. Each lengthens the interval.
     freezes_since_failure: u32,
+    /// For how many more calls an undo in place is prepared.
+    calls_to_prepare: u32,
     baseline: ImageBaseline,
     mode: Mode,
     /// Whether the plugin reads the caller, or `None` before the first instance.
@@ -76,6 +78,7 @@ impl Guest {
             frozen: None,
             unfrozen: Backlog::default(),
             freezes_since_failure: 0,
+            calls_to_prepare: 0,
             baseline: ImageBaseline::default(),
             mode: Mode::Logical,
             asks_caller: None,
@@ -419,6 +422,23 @@ impl Guest {
         })
     }
 
+    /// Prepares to undo the next call in place, if a recent call was undone. Other fsms do not pay for that.
+    pub(super) fn prepare_undo(&mut self) -> Result<(), StopReason> {
+        let Some(remaining) = self.calls_to_prepare.checked_sub(1) else {
+            return Ok(());
+        };
+        self.calls_to_prepare = remaining;
+        self.require_live("call")?.prepare_undo()
+    }
+
+    /// Undoes the last call in place, or else drops the instance. Both lead to the same state, so replicas may differ.
+    pub(super) fn undo(&mut self) {
+        (self.freezes_since_failure, self.calls_to_prepare) = (0, PREPARED_CALLS);
+        if !self.live.as_mut().is_some_and(Instance::undo) {
+            self.abandon();
+        }
+    }
+
     /// Drops the instance, whose last call is to be undone.
     pub(super) fn abandon(&mut self) {
         self.freezes_since_failure = 0;
@@ -447,6 +467,8 @@ impl Guest {
     /// Takes a temporary image within an entry. Returns `None` unless the fsm is imaged.
     pub(super) fn savepoint(&mut self) -> Result<Option<FrozenImage>, StopReason> {
         let live = self.live.as_mut().filter(|_| self.mode == Mode::Imaged);
+        // An undo in place needs the instance's last image, and this one ends with the entry.
+        self.unfrozen.is_urgent |= live.is_some() && self.calls_to_prepare > 0;
         live.map(Instance::freeze).transpose()
     }
 

@@ -335,20 +335,28 @@ impl Instance {
         }
     }
 
-    /// Runs a query. Queries may modify memory, so never call this on the instance that applies commands.
+    /// Runs a query. Queries may modify memory, so never call this on the instance that applies commands, and
+    /// [undo](Self::undo) the query or drop the instance afterwards.
     pub(super) fn query(
         &mut self,
         environment: &Environment,
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<Reply, Fault> {
+        self.machine.prepare_undo()?;
         self.machine.set_caller(caller);
         self.machine.query(environment, request)
     }
 
-    /// Undoes the changes made by queries. Returns false on failure, after which the instance must be dropped.
-    pub(super) fn undo_queries(&mut self) -> bool {
-        self.machine.undo_queries()
+    /// Prepares to undo the next call of commands in place.
+    pub(super) fn prepare_undo(&mut self) -> Result<(), StopReason> {
+        let prepared = self.machine.prepare_undo();
+        prepared.map_err(|fault| StepError::of(Step::Apply, fault).unexpected(self.at))
+    }
+
+    /// Undoes the last call in place. Returns false if that is impossible, after which the instance must be dropped.
+    pub(super) fn undo(&mut self) -> bool {
+        self.machine.undo()
     }
 
     /// Takes an image without changing the instance's state.

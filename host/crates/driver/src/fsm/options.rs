@@ -79,6 +79,10 @@ pub(super) const MAX_FREEZE_DOUBLINGS: u32 = 6;
 /// How many times the work threshold for a freeze may double. A failed call may have to replay that much work.
 const MAX_WORK_DOUBLINGS: u32 = 2;
 
+/// For how many calls after an undo the guest prepares to undo each call in place. Preparing that many costs about as
+/// much as one undo that has to rebuild the instance.
+pub(super) const PREPARED_CALLS: u32 = 1024;
+
 /// The maximum number of images that wait to be saved. Beyond it, the worker blocks and saves one itself.
 pub(super) const MAX_SAVES: usize = 2;
 

@@ -4,8 +4,9 @@
 //! replays later entries with the live instance's verdicts, under relaxed limits. If it fails where the live instance
 //! did not, it is replaced. Such a failure is counted, but never treated as divergence.
 //!
-//! Even a read-only query changes memory, which can affect later commands, for example through the order of a Go map.
-//! An imaged query instance therefore undoes its queries before it replays the next entry.
+//! Even a read-only query changes memory, which can affect later calls, for example through the order of a Go map. An
+//! instance is therefore used again only after its query has been undone. A logical instance cannot undo a query, so it
+//! answers only one.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls. A *fork* is a copy-on-write instance created
 //! from a memory image. A plugin or fsm is *imaged* if the host can take memory images of it, and *logical* otherwise.
@@ -13,11 +14,11 @@
 
 use std::sync::Arc;
 
-use coracle_contract::{Explanation, FailureClass, Fault, HitLimit, Limits, Reply};
+use coracle_contract::{Environment, Explanation, FailureClass, Fault, HitLimit, Limits, Reply};
 use coracle_proto::{GroupId, Index, Instant};
 
-use super::base::Base;
-use super::instance::FrozenImage;
+use super::base::{Base, StartKind};
+use super::instance::{FrozenImage, Instance};
 use super::options::{ReaderOptions, WorkerContext};
 use super::shared::{Published, QueryInstance, Target};
 use super::status::WorkerState;
@@ -129,16 +130,19 @@ impl Reader {
     }
 
     /// Runs a query at the applied index, which must be at least `min_index`. Returns that index and the reply.
+    ///
+    /// The query draws its random numbers from `seed`, which must be fresh and unpredictable.
     pub fn query(
         &mut self,
         now: Clocks,
+        seed: [u8; 32],
         min_index: Index,
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
         self.check_not_frozen()?;
         let query_instance = self.catch_up(now.monotonic, min_index)?;
-        self.run_query(query_instance, now.wall, request, caller)
+        self.run_query(query_instance, now.wall, seed, request, caller)
     }
 
     /// Like [`query`](Self::query), for a query that arrived with the previous one. Reuses that query's state, even if
@@ -146,14 +150,15 @@ impl Reader {
     pub fn query_too(
         &mut self,
         now: Clocks,
+        seed: [u8; 32],
         min_index: Index,
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
         self.check_not_frozen()?;
         match self.published.query_instance_at(min_index) {
-            Some(query_instance) => self.run_query(query_instance, now.wall, request, caller),
-            None => self.query(now, min_index, request, caller),
+            Some(query_instance) => self.run_query(query_instance, now.wall, seed, request, caller),
+            None => self.query(now, seed, min_index, request, caller),
         }
     }
 
@@ -171,10 +176,14 @@ impl Reader {
         &mut self,
         mut query_instance: QueryInstance,
         wall: u64,
+        seed: [u8; 32],
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
-        let environment = query_instance.instance.environment(wall);
+        let environment = Environment {
+            seed,
+            ..query_instance.instance.environment(wall)
+        };
         let reply = match query_instance.instance.query(&environment, request, caller) {
             Ok(reply) => reply,
             Err(Fault::Refused(bytes)) => Reply::Refused(bytes.into()),
@@ -204,7 +213,9 @@ impl Reader {
             }
         };
         self.status.fuel += query_instance.instance.take_fuel();
-        self.published.return_instance(query_instance);
+        if query_instance.instance.undo() {
+            self.published.return_instance(query_instance);
+        }
         Ok((environment.index, reply))
     }
 
@@ -218,7 +229,7 @@ impl Reader {
         let mut target = self.published.target();
         let mut query_instance = target.query_instance.take();
         if query_instance
-            .take_if(|instance| !instance.can_catch_up_to(&target))
+            .take_if(|instance| instance.is_superseded_in(&target))
             .is_some()
         {
             target = self.published.fresh_target();
@@ -257,20 +268,35 @@ impl Reader {
         frozen: Option<&FrozenImage>,
     ) -> Result<QueryInstance, QueryError> {
         let started = match frozen {
-            Some(frozen) => frozen.fork(&*self.context.machines, &base.spec, true),
+            Some(frozen) => frozen
+                .fork(&*self.context.machines, &base.spec, true)
+                .map(|instance| (instance, None)),
             None if self.last_instance_failed && !self.rebuild_budget.take(now, &self.options) => {
                 return Err(QueryError::Busy {
                     reason: "too many queries failed recently".into(),
                 });
             }
-            None => base
-                .start(&self.context, self.group, true)
-                .map(|started| started.0),
+            None => self.start_from_base(&base),
         };
-        let instance = started.map_err(|error| self.failed(error))?;
+        let (instance, own_image) = started.map_err(|error| self.failed(error))?;
         self.last_instance_failed = false;
         self.status.starts += 1;
-        Ok(QueryInstance { base, instance })
+        Ok(QueryInstance {
+            base,
+            instance,
+            own_image,
+        })
+    }
+
+    /// Starts an instance without a published image. Returns it with an image of its own, unless it is logical.
+    fn start_from_base(&self, base: &Base) -> Result<(Instance, Option<FrozenImage>), StepError> {
+        let (mut instance, start_kind) = base.start(&self.context, self.group, true)?;
+        let image = match start_kind {
+            StartKind::Loaded(image, _) => Some(image),
+            _ if instance.is_imaged() => Some(instance.freeze()?),
+            _ => None,
+        };
+        Ok((instance, image))
     }
 
     fn failed(&mut self, error: StepError) -> QueryError {

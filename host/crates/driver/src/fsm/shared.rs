@@ -57,18 +57,15 @@ struct Shared {
 pub(super) struct QueryInstance {
     pub(super) base: Arc<Base>,
     pub(super) instance: Instance,
+    /// The image that undoing a query needs, if the worker had published none when the instance was created.
+    pub(super) own_image: Option<FrozenImage>,
 }
 
 impl QueryInstance {
-    /// Returns true if the instance can be fed the entries up to the target. An imaged one first undoes its queries.
-    pub(super) fn can_catch_up_to(&mut self, target: &Target) -> bool {
-        let instance = &mut self.instance;
-        // The worker flushes rows to disk before each image. Replaying entries from before the newest image would flush
-        // the same writes again, so start from that image instead.
-        if instance.rows().is_some() && instance.at() < target.frozen_at {
-            return false;
-        }
-        instance.at() >= target.applied || !instance.is_imaged() || instance.undo_queries()
+    /// Returns true if a fork of the newest image should replace the instance. That is cheaper than replaying the
+    /// entries before the image, whose rows the worker has flushed already, and than keeping a second image.
+    pub(super) fn is_superseded_in(&self, target: &Target) -> bool {
+        self.instance.at() < target.frozen_at || (self.own_image.is_some() && target.frozen_at > 0)
     }
 }
 

@@ -52,13 +52,13 @@ pub unsafe fn detach(start: *mut c_void, len: usize) -> io::Result<()> {
     Ok(unsafe { madvise(start, len, Advice::LinuxPopulateWrite) }?)
 }
 
-/// Returns the number of minor page faults of the calling thread.
+/// Returns the number of page faults of the calling thread.
 pub fn page_faults() -> u64 {
     // SAFETY: all of its fields are numbers, for which zero is a value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     // SAFETY: this is what the call writes to. If it fails, the count stays zero.
     unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) };
-    usage.ru_minflt as u64
+    (usage.ru_minflt + usage.ru_majflt) as u64
 }
 
 /// Returns the start address of the main thread's stack mapping, which is near the end of the address space.

@@ -14,6 +14,9 @@ pub(super) const PREFIX: &str = "coracle-image-";
 /// Reads and writes a global by its number, as bits.
 pub(super) const GET: &str = "get";
 pub(super) const SET: &str = "set";
+/// The number with which `get` copies all globals into the accessor's own, and `set` copies them back. Further exports
+/// would change which plugins are imaged, because their names could collide with a plugin's.
+pub(super) const ALL_GLOBALS: u32 = u32::MAX;
 /// Grows a memory by its number.
 pub(super) const GROW: &str = "grow";
 /// Puts a resource into the next free slot of the table of handles, and takes one out by its handle.
@@ -24,6 +27,32 @@ pub(super) const TAKE: &str = "take";
 pub(super) struct Accessor<'a> {
     store: &'a mut Store<Data>,
     instance: Instance,
+}
+
+/// A copy of an instance's globals, which the accessor keeps. An interpreter has too many to pass them one by one.
+pub(super) struct SavedGlobals {
+    get: TypedFunc<(u32,), (u64,)>,
+    set: TypedFunc<(u32, u64), ()>,
+}
+
+impl SavedGlobals {
+    pub(super) fn new(store: &mut Store<Data>, instance: Instance) -> Result<Self> {
+        let mut accessor = Accessor::new(store, instance)?;
+        Ok(Self {
+            get: accessor.function(GET)?,
+            set: accessor.function(SET)?,
+        })
+    }
+
+    pub(super) fn save(&self, store: &mut Store<Data>) -> Result<()> {
+        store.set_fuel(u64::MAX)?;
+        self.get.call(store, (ALL_GLOBALS,)).map(drop)
+    }
+
+    pub(super) fn restore(&self, store: &mut Store<Data>) -> Result<()> {
+        store.set_fuel(u64::MAX)?;
+        self.set.call(store, (ALL_GLOBALS, 0))
+    }
 }
 
 impl<'a> Accessor<'a> {
@@ -71,6 +100,26 @@ impl<'a> Accessor<'a> {
         }
         let mut free = wanted.free.iter();
         free.try_for_each(|slot| self.transfer(wanted.slots[*slot as usize], Some(*slot)))
+    }
+
+    /// Returns the handle table to the earlier state `saved`.
+    ///
+    /// The engine's table cannot shrink. The added slots are freed so that they are used last and in ascending order,
+    /// which gives the guest the same handles as a table that has yet to grow.
+    pub(super) fn restore_handles(&mut self, saved: &Handles) -> Result<()> {
+        let added = self
+            .store
+            .data()
+            .handles
+            .slots
+            .iter()
+            .skip(saved.slots.len());
+        let slots = Vec::from_iter(saved.slots.iter().chain(added).copied());
+        let unused = (saved.slots.len() as u32..slots.len() as u32).rev();
+        let free = unused.chain(saved.free.iter().copied()).collect();
+        self.set_handles(&Handles { slots, free })?;
+        self.store.data_mut().handles.clone_from(saved);
+        Ok(())
     }
 
     /// Removes the resource in slot `from_slot`. With `None`, puts a new resource into the next free slot.

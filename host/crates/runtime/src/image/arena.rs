@@ -54,6 +54,8 @@ pub(crate) struct Arena {
     pagemap: Option<File>,
     /// The write tracker. Without it, written pages are found in the pagemap.
     tracker: Option<Tracker>,
+    /// Whether the kernel counts the page faults of each thread.
+    counts_faults: bool,
     /// The number of regions ever allocated, and the free list.
     region_numbers: Mutex<(u64, Vec<u64>)>,
 }
@@ -78,6 +80,7 @@ impl Arena {
             file,
             pagemap: coracle_os::pagemap().ok(),
             tracker: None,
+            counts_faults: false,
             // Region 0 is reserved for the feature probes.
             region_numbers: Mutex::new((1, Vec::new())),
         };
@@ -90,7 +93,19 @@ impl Arena {
         if arena.tracker.is_some() && !arena.probe_tracker().unwrap_or(false) {
             arena.tracker = None;
         }
+        arena.counts_faults = arena.shares() && arena.probe_faults().unwrap_or(false);
         Ok(arena)
+    }
+
+    /// Probes whether writing to a protected page counts as a page fault of this thread.
+    fn probe_faults(&self) -> io::Result<bool> {
+        let (mut memory, all) = (Memory::standalone(PAGE_BYTES)?, 0..1);
+        memory.map(bytes(&all), self.file()?, 0)?;
+        let zero = std::hint::black_box(memory.bytes(bytes(&all))[0]);
+        self.track(&memory, &all)?;
+        let before = coracle_os::page_faults();
+        std::hint::black_box(memory.bytes(bytes(&all)))[0] = zero + 1;
+        Ok(coracle_os::page_faults() > before)
     }
 
     /// Probes the features that sharing needs: Linux 5.14, 4 KiB pages, `/proc`, and hole punching. gVisor lacks the
@@ -107,6 +122,7 @@ impl Arena {
     }
 
     /// Probes write tracking. Page 0 is read, 1 is a rewritten copy, 2 is an unchanged copy, and 3 is detached.
+    /// Detaching the unchanged copy must then mark it as written too.
     fn probe_tracker(&self) -> io::Result<bool> {
         let (mut memory, all) = (Memory::standalone(4 * PAGE_BYTES)?, 0..4);
         memory.map(bytes(&all), self.file()?, 0)?;
@@ -116,7 +132,8 @@ impl Arena {
         memory.bytes(bytes(&(1..2)))[0] = zero + 2;
         memory.watch().detach(bytes(&(3..4)))?;
         let written = self.written_pages(&memory, &all, true)?;
-        Ok(written == [1, 3] && self.written_pages(&memory, &all, true)?.is_empty())
+        memory.watch().detach(bytes(&(2..3)))?;
+        Ok(written == [1, 3] && self.written_pages(&memory, &all, true)? == [2])
     }
 
     /// Starts tracking writes to `pages`. Returns false if the kernel cannot.
@@ -160,6 +177,10 @@ impl Arena {
             (_, None) => Paging::Shared,
             _ => Paging::Tracked,
         }
+    }
+
+    pub(super) fn counts_faults(&self) -> bool {
+        self.counts_faults
     }
 
     pub(super) fn shares(&self) -> bool {

@@ -9,12 +9,12 @@
 use wasm_encoder::{
     Alias, BlockType, CanonicalFunctionSection, CodeSection, ComponentAliasSection,
     ComponentExportKind, ComponentExportSection, ComponentSection as _, ComponentTypeSection,
-    ComponentValType, ExportKind, ExportSection, Function, FunctionSection, GlobalType,
-    ImportSection, InstanceSection, InstructionSink, MemoryType, Module, ModuleArg, ModuleSection,
-    PrimitiveValType, SectionId, TypeSection, ValType,
+    ComponentValType, ConstExpr, ExportKind, ExportSection, Function, FunctionSection,
+    GlobalSection, GlobalType, ImportSection, InstanceSection, InstructionSink, MemoryType, Module,
+    ModuleArg, ModuleSection, PrimitiveValType, SectionId, TypeSection, ValType,
 };
 
-use super::accessor::{GET, GROW, PREFIX, PUT, SET, TAKE};
+use super::accessor::{ALL_GLOBALS, GET, GROW, PREFIX, PUT, SET, TAKE};
 use super::survey::{Obstacle, Survey, survey};
 use crate::inspect::{Inspection, ModuleFacts, walk_sections};
 use crate::rewrite::{
@@ -100,6 +100,7 @@ fn accessor(survey: &Survey, inspection: &Inspection) -> (Module, u32) {
         page_size_log2: None,
     };
     let (mut imports, mut memories, mut globals) = (ImportSection::new(), 0, Vec::new());
+    let mut copies = GlobalSection::new();
     for (instance, module) in &survey.instances {
         let (from, facts) = (instance.to_string(), &inspection.modules[*module]);
         for index in facts.own_memories() {
@@ -114,6 +115,7 @@ fn accessor(survey: &Survey, inspection: &Inspection) -> (Module, u32) {
             };
             imports.import(&from, &global_name(*index), ty);
             globals.push(ty.val_type);
+            copies.global(ty, &zero(ty.val_type));
         }
     }
     let (mut types, mut functions) = (TypeSection::new(), FunctionSection::new());
@@ -126,13 +128,35 @@ fn accessor(survey: &Survey, inspection: &Inspection) -> (Module, u32) {
     }
     let mut module = Module::new();
     module.section(&types).section(&imports).section(&functions);
-    module.section(&exports).section(&code);
+    module.section(&copies).section(&exports).section(&code);
     (module, globals.len() as u32)
+}
+
+fn zero(ty: ValType) -> ConstExpr {
+    match ty {
+        ValType::I32 => ConstExpr::i32_const(0),
+        ValType::F32 => ConstExpr::f32_const(0.0.into()),
+        ValType::F64 => ConstExpr::f64_const(0.0.into()),
+        _ => ConstExpr::i64_const(0),
+    }
 }
 
 fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
     let mut function = Function::new([]);
     let (code, count) = (&mut function.instructions(), globals.len() as u32);
+    if matches!(name, GET | SET) {
+        code.local_get(0).i32_const(ALL_GLOBALS.cast_signed());
+        code.i32_eq().if_(BlockType::Empty);
+        // The accessor's own globals, which hold the copies, follow the imported ones.
+        let (from, to) = if name == GET { (0, count) } else { (count, 0) };
+        for at in 0..count {
+            code.global_get(from + at).global_set(to + at);
+        }
+        if name == GET {
+            code.i64_const(0);
+        }
+        code.return_().end();
+    }
     match name {
         GET => emit_switch(code, 0..count, &|code, at| {
             code.global_get(at);

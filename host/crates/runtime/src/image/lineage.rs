@@ -168,6 +168,25 @@ impl Lineage {
         Ok((self.version(&mut users, generation, sizes), rewritten))
     }
 
+    /// Makes the kernel track writes to all of an instance's memory. The caller already has it track the first
+    /// `tracked` pages.
+    ///
+    /// Returns the newly tracked pages that had been written. The kernel no longer reports them, so the caller must
+    /// mark them as written before the next freeze.
+    pub(super) fn track(&self, memory: &Memory, tracked: usize) -> io::Result<Vec<usize>> {
+        // The lock keeps a freeze from detaching pages between the two requests to the kernel.
+        let mut users = self.users();
+        let mut views = users.views.iter_mut();
+        let view = views.find(|view| view.address == memory.address());
+        let view = view.ok_or_else(|| io::Error::other("the memory has no image"))?;
+        let first = tracked.max(view.copies.as_ref().map_or(0, |_| view.pages));
+        let pages = first..memory.len() / PAGE_BYTES;
+        let written = self.arena().private_pages(memory, &pages)?;
+        self.arena().track(memory, &pages)?;
+        view.copies.get_or_insert_default();
+        Ok(written)
+    }
+
     /// Registers a new image whose pages are the region's current contents.
     fn version(
         self: &Arc<Self>,
@@ -402,7 +421,7 @@ pub(super) fn bytes(pages: &Range<usize>) -> Range<usize> {
 }
 
 /// Groups ascending pages into contiguous ranges of at most `max_pages` pages.
-fn runs(pages: &[usize], max_pages: usize) -> impl Iterator<Item = Range<usize>> {
+pub(super) fn runs(pages: &[usize], max_pages: usize) -> impl Iterator<Item = Range<usize>> {
     let neighbours = pages.chunk_by(|one, next| one + 1 == *next);
     let runs = neighbours.flat_map(move |run| run.chunks(max_pages));
     runs.map(|run| run[0]..run[0] + run.len())

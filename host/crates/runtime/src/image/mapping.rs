@@ -7,10 +7,11 @@
 //!
 //! Invariants:
 //! 1. A [`Mapping`] owns its addresses until it is dropped, and every system call here stays within them.
-//! 2. The first `len` bytes can be read and written, all others cannot, and `len` never shrinks. The engine's code
-//!    relies on that instead of checking bounds. A mapping that is taken over is one exception: until it is settled,
-//!    the bytes of its former instance can be accessed too. Only the plugin's start functions run meanwhile, and they
-//!    have never gone beyond `len`, or there would have been no former instance.
+//! 2. The first `len` bytes can be read and written, and all others cannot. The engine's code relies on that instead
+//!    of checking bounds. A mapping that is taken over is one exception: until it is settled, the bytes of its former
+//!    instance can be accessed too. Only the plugin's start functions run meanwhile, and they have never gone beyond
+//!    `len`, or there would have been no former instance. `len` shrinks only when a call is undone, and never below the
+//!    size of the instance's last image. The engine learns the new size before the guest runs again.
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance,
 //!    and a call into the guest borrows the whole instance, so the guest is not running meanwhile.
 //! 4. Other threads have a [`WeakMemory`]. It can only `detach` pages, which changes no byte, so the guest may run.
@@ -28,7 +29,7 @@ use std::ffi::c_void;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use rustix::mm::{self, MapFlags, MprotectFlags, ProtFlags};
@@ -59,6 +60,8 @@ struct Mapping {
     cleared: AtomicUsize,
     /// Whether inherited bytes are zeroed as the memory grows.
     zeroes_on_growth: AtomicBool,
+    /// The numbers of calls of [`WeakMemory::detach`] that have begun and that have finished.
+    detachments: [AtomicU64; 2],
 }
 
 /// The owning instance's handle to a linear memory.
@@ -105,6 +108,7 @@ impl Mapping {
             inherited: AtomicUsize::new(0),
             cleared: AtomicUsize::new(0),
             zeroes_on_growth: AtomicBool::new(false),
+            detachments: Default::default(),
         })
     }
 
@@ -220,6 +224,21 @@ impl Memory {
         Ok(self.0.cleared.load(Ordering::Acquire)..inherited.min(self.len()))
     }
 
+    /// Undoes the memory's growth beyond `len` bytes. See invariant 2.
+    pub(super) fn shrink_to(&mut self, len: usize) -> io::Result<()> {
+        let grown = self.0.len.fetch_min(len, Ordering::AcqRel);
+        Ok(self.0.clear(len..grown, ProtFlags::empty())?)
+    }
+
+    /// Returns how often other threads have begun to detach pages, and how often they have finished.
+    pub(super) fn detachments(&self) -> (u64, u64) {
+        let [begun, finished] = &self.0.detachments;
+        (
+            begun.load(Ordering::SeqCst),
+            finished.load(Ordering::SeqCst),
+        )
+    }
+
     pub(super) fn watch(&self) -> WeakMemory {
         WeakMemory(Arc::downgrade(&self.0))
     }
@@ -257,10 +276,13 @@ impl WeakMemory {
     /// Forces private copies of whole pages, so that later writes to the file do not affect them.
     pub(super) fn detach(&self, bytes: Range<usize>) -> io::Result<()> {
         if let Some(mapping) = self.0.upgrade() {
-            let start = mapping.start_of(&bytes);
+            let (start, [begun, finished]) = (mapping.start_of(&bytes), &mapping.detachments);
+            begun.fetch_add(1, Ordering::SeqCst);
             // SAFETY: the mapping owns these addresses (invariant 1). The kernel copies the pages without changing
             // their contents (4).
-            unsafe { coracle_os::detach(start, bytes.len()) }?;
+            let detached = unsafe { coracle_os::detach(start, bytes.len()) };
+            finished.fetch_add(1, Ordering::SeqCst);
+            detached?;
         }
         Ok(())
     }

@@ -14,11 +14,13 @@ mod lineage;
 mod mapping;
 mod outline;
 mod savepoint;
+mod segments;
 mod survey;
+mod undo;
 
 use std::any::Any;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use coracle_contract::rows::Rows;
 use coracle_contract::{
@@ -35,13 +37,14 @@ use crate::store::Data;
 use accessor::Accessor;
 use lineage::{ImagePages, Inheritance, Lineage};
 use outline::{Outline, WASM_PAGE_BYTES, image_mismatch};
-use savepoint::Savepoint;
+use undo::Savepoint;
 
 pub(crate) use arena::Arena;
 pub use arena::Paging;
 pub(crate) use handles::{Handles, Kind, release};
 pub(crate) use instrument::instrument;
 pub(crate) use mapping::{Memory, MemoryAllocator, with_memories};
+pub(crate) use segments::Segments;
 pub use survey::Obstacle;
 
 /// The maximum number of pages in a file, as a multiple of its image's size. Nodes write at most twice that size.
@@ -64,23 +67,14 @@ pub(crate) struct Body {
     globals: u32,
     /// The shared pages, or `None` until the first freeze of an instance that is not a fork.
     lineage: Option<Arc<Lineage>>,
-    /// The commands' page faults since the last freeze. The first write to a page after a freeze causes one.
-    pub(crate) faults: u64,
+    /// The calls' page faults since the last freeze. The first write to a page after a freeze causes one.
+    faults: u64,
     /// The number of pages that were written before both of the last two freezes.
     rewritten: u64,
-    /// The pages for undoing queries. Only query instances have them.
+    /// The image of the last freeze or fork. The reference is weak, because keeping an old image alive forces the host
+    /// to copy the old pages whenever it takes a newer image.
+    image: Weak<ImagePages>,
     savepoint: Option<Savepoint>,
-    /// The memory sizes, globals and handles before the queries that have run since the last command.
-    outline_before_queries: Option<Outline>,
-}
-
-/// The result of an attempt to undo queries in place.
-pub(crate) enum UndoOutcome {
-    InPlace,
-    /// A memory grew or the handle table changed, so a fresh instance must [take over](Body::take_over).
-    Grown,
-    /// The instance is not a fork, or a newer image has replaced its own.
-    Impossible,
 }
 
 impl Plugin {
@@ -139,9 +133,14 @@ impl Body {
             lineage: None,
             faults: 0,
             rewritten: 0,
+            image: Weak::new(),
             savepoint: None,
-            outline_before_queries: None,
         }
+    }
+
+    /// Writes the initial contents into the memories of an instance that is not a fork.
+    pub(crate) fn initialise(&mut self, segments: &Segments) {
+        segments.write_to(&mut self.memories);
     }
 
     fn outline(&self, store: &mut Store<Data>) -> Result<Outline, Fault> {
@@ -164,12 +163,14 @@ impl Body {
         let rows = tables.map(|tables| tables.freeze(&budgets.flusher).map(Box::new));
         let rows = rows.transpose()?;
         let outline = self.outline(store)?;
+        self.release_savepoint().map_err(fault)?;
         let lineage = match &self.lineage {
             Some(lineage) => lineage,
             None => self.lineage.insert(lineage(budgets)?),
         };
         let (pages, rewritten) = lineage.freeze(&mut self.memories).map_err(fault)?;
         (self.faults, self.rewritten) = (0, rewritten as u64);
+        self.image = Arc::downgrade(&pages);
         Ok(InstanceImage {
             outline,
             pages,
@@ -186,7 +187,7 @@ impl Body {
 
     /// Hands a failed instance's memories to the next fork that will apply entries.
     pub(crate) fn leave(&mut self) {
-        if let Some(lineage) = &self.lineage {
+        if let (Ok(()), Some(lineage)) = (self.release_savepoint(), &self.lineage) {
             lineage.leave(std::mem::take(&mut self.memories));
         }
     }
@@ -221,91 +222,11 @@ impl Body {
         });
         loaded.map_err(|error| classify(&error, store.data_mut()))?;
         self.lineage = Some(Arc::clone(&image.pages.lineage));
+        self.image = Arc::downgrade(&image.pages);
         image
             .pages
             .fork_into(&mut self.memories, inheritance)
             .map_err(fault)
-    }
-
-    /// Prepares a fresh fork of this image to have its queries undone.
-    pub(crate) fn enable_query_undo(&mut self, image: &InstanceImage, budgets: &Budgets) {
-        let share = budgets.memory.share();
-        self.savepoint = Some(Savepoint::new(&image.pages, self.memories.len(), share));
-    }
-
-    pub(crate) fn before_command(&mut self) {
-        // Queries that were not undone become permanent.
-        if self.outline_before_queries.take().is_some() {
-            self.savepoint = None;
-        }
-        self.savepoint.iter_mut().for_each(Savepoint::invalidate);
-    }
-
-    pub(crate) fn before_query(&mut self, store: &mut Store<Data>) -> Result<(), Fault> {
-        if let (Some(savepoint), None) = (&mut self.savepoint, &self.outline_before_queries) {
-            savepoint.set(&mut self.memories).map_err(fault)?;
-            self.outline_before_queries = Some(self.outline(store)?);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn undo_queries(&mut self, store: &mut Store<Data>) -> Result<UndoOutcome, Fault> {
-        let image = self.savepoint.as_ref().and_then(Savepoint::image);
-        let (Some(savepoint), Some(image)) = (&mut self.savepoint, image) else {
-            return Ok(UndoOutcome::Impossible);
-        };
-        let Some(outline) = &self.outline_before_queries else {
-            return Ok(UndoOutcome::InPlace);
-        };
-        let sizes = self.memories.iter().map(wasm_pages);
-        if !sizes.eq(outline.memories.iter().copied()) || outline.handles != store.data().handles {
-            return Ok(UndoOutcome::Grown);
-        }
-        savepoint
-            .restore_pages(&image, &mut self.memories)
-            .map_err(fault)?;
-        let accessor = Accessor::new(store, self.bound);
-        let set = accessor.and_then(|mut accessor| accessor.set_globals(&outline.globals));
-        set.map_err(|error| classify(&error, store.data_mut()))?;
-        self.outline_before_queries = None;
-        Ok(UndoOutcome::InPlace)
-    }
-
-    /// Loads the state that `other` had before its queries into a fresh instance. Returns false if that is unavailable.
-    pub(crate) fn take_over(
-        &mut self,
-        store: &mut Store<Data>,
-        other: &mut Self,
-    ) -> Result<bool, Fault> {
-        let pages = other.savepoint.as_ref().and_then(Savepoint::image);
-        let (Some(pages), Some(mut savepoint), Some(mut outline)) = (
-            pages,
-            other.savepoint.take(),
-            other.outline_before_queries.take(),
-        ) else {
-            return Ok(false);
-        };
-        // Fork at the image's size and grow afterwards, because the region may hold a newer image's pages beyond it.
-        let sizes = pages.sizes().iter();
-        let sizes = sizes.map(|pages| (pages * PAGE_BYTES / WASM_PAGE_BYTES) as u32);
-        let wanted = std::mem::replace(&mut outline.memories, sizes.collect());
-        let image = InstanceImage {
-            outline,
-            pages,
-            rows: None,
-            last: (0, 0),
-        };
-        self.load_image(store, &image, Inheritance::default())?;
-        let growth = wanted.iter().zip(&image.outline.memories);
-        let grown = Accessor::new(store, self.bound).and_then(|mut accessor| {
-            let mut growth = (0..).zip(growth);
-            growth
-                .try_for_each(|(memory, (wanted, current))| accessor.grow(memory, wanted - current))
-        });
-        grown.map_err(|error| classify(&error, store.data_mut()))?;
-        savepoint.move_to(&mut self.memories);
-        self.savepoint = Some(savepoint);
-        Ok(true)
     }
 }
 

@@ -103,7 +103,7 @@ fn twin_with_slack_uses_the_same_fuel() {
 }
 
 #[test]
-fn environment_is_that_of_the_call_and_queries_are_not_random() {
+fn a_query_has_the_time_the_index_and_the_seed_of_its_environment() {
     on_guest_stack(|| {
         let mut instance = start("").unwrap();
         let ask = |instance: &mut Instance, environment: &Environment, what: &[u8]| match instance
@@ -121,7 +121,12 @@ fn environment_is_that_of_the_call_and_queries_are_not_random() {
         assert_eq!(ask(&mut instance, &later, b"t"), 2_000u64.to_le_bytes());
         assert_eq!(ask(&mut instance, &later, b"i"), 6u64.to_le_bytes());
         let random = ask(&mut instance, &ENVIRONMENT, b"r");
-        assert_eq!(ask(&mut instance, &later, b"r"), random);
+        assert_eq!(ask(&mut instance, &ENVIRONMENT, b"r"), random);
+        let reseeded = Environment {
+            seed: later.seed,
+            ..ENVIRONMENT
+        };
+        assert_ne!(ask(&mut instance, &reseeded, b"r"), random);
     });
 }
 

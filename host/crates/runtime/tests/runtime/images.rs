@@ -1,3 +1,6 @@
+mod segments;
+mod undo;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -86,43 +89,6 @@ fn apply(instance: &mut Instance, command: &Command) -> (u64, u64) {
     let before = instance.fuel_used();
     let replies = instance.apply(&ENVIRONMENT, &frame(&[command])).unwrap();
     (number(&replies[0]), instance.fuel_used() - before)
-}
-
-/// A query instance whose queries write, grow and take handles, while the instance that applies goes on and is frozen.
-fn query_and_undo(plugin: &Plugin, seed: u64) {
-    let mut state = seed;
-    let mut draw = move || {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        let [a, b, c, d] = ((state >> 32) as u32).to_le_bytes();
-        [b"ghvvwwwwwwww"[usize::from(d) % 12], a % 8, b, c % 8]
-    };
-    let mut live = after(plugin, &[draw(), draw()]);
-    let image = live.freeze().unwrap();
-    let mut twin = plugin.fork(&spec(NEWEST), &*image, true).unwrap();
-    for round in 0..30 {
-        let command = draw();
-        let expected = apply(&mut live, &command);
-        twin.query(&ENVIRONMENT, &frame(&[&draw()])).unwrap();
-        if round % 7 == 3 {
-            live.freeze().unwrap();
-        }
-        twin.query(&ENVIRONMENT, &frame(&[&draw()])).unwrap();
-        assert!(twin.undo_queries(), "seed {seed}");
-        assert_eq!(apply(&mut twin, &command), expected, "seed {seed}");
-    }
-    twin.query(&ENVIRONMENT, &frame(&[&draw()])).unwrap();
-    drop(image);
-    assert!(!twin.undo_queries());
-}
-
-#[test]
-fn queries_are_undone_without_a_trace_for_as_long_as_the_image_is_there() {
-    for paging in [Paging::Copied, Paging::Shared, Paging::Tracked] {
-        let (_engine, plugin) = scribbler(paging);
-        (0..12).for_each(|seed| query_and_undo(&plugin, seed));
-    }
 }
 
 /// Instances and images that come from each other in any order. Each must be what its commands alone make of a new

@@ -194,6 +194,37 @@ fn the_image_from_before_a_refusal_lacks_its_row() {
 }
 
 #[test]
+fn a_refusal_that_is_undone_in_place_leaves_the_rows_and_the_fuel_of_later_calls() {
+    on_guest_stack(|| {
+        let [mut live, mut plain] = [(); 2].map(|()| begin(&spec(NEWEST)));
+        let _image = live.freeze().unwrap();
+        for round in 0..20 {
+            for undone in [
+                put("t", "b").replace("put", "put_and_refuse"),
+                remove(0, 50),
+                fill(500, 400),
+            ] {
+                live.prepare_undo().unwrap();
+                call(&mut live, &undone).unwrap();
+                assert!(live.undo());
+            }
+            let [kept, expected] = [&mut live, &mut plain].map(|instance| {
+                let before = instance.fuel_used();
+                done(instance, &fill(round * 5, 5));
+                let rows = instance.rows().unwrap();
+                (
+                    instance.fuel_used() - before,
+                    instance.memory_bytes(),
+                    rows.summary(),
+                )
+            });
+            assert_eq!(kept, expected);
+        }
+        assert_eq!(intact(&mut live, 0, 100), 100);
+    });
+}
+
+#[test]
 fn a_query_cannot_write_even_behind_a_command() {
     on_guest_stack(|| {
         let query = r#"put_in_query {"table":"t","key":"b"}"#;

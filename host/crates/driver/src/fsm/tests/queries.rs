@@ -1,8 +1,8 @@
-use coracle_contract::{FailureClass, Reply};
+use coracle_contract::{Digest, FailureClass, Reply};
 use coracle_proto::{EntryKind, Instant};
 
 use super::rig::{Rig, ok, spec};
-use crate::fsm::{QueryError, WorkerOptions};
+use crate::fsm::{Clocks, QueryError, WorkerOptions, WorkerState};
 use crate::payload::{Body, encode_host};
 use crate::task::Outcome;
 
@@ -27,7 +27,48 @@ fn a_reader_sees_what_the_live_instance_does_and_leaves_it_alone() {
         }
     }
     assert_eq!(rig.reader.status().differences, 0);
-    assert_eq!(rig.reader.status().starts, 2);
+}
+
+#[test]
+fn no_query_sees_what_another_has_written() {
+    let rigs = [
+        Rig::created(&[]),
+        Rig::imaged(0, &[]),
+        Rig::imaged(1000, &[]),
+        Rig::imaged(1000, &[]),
+    ];
+    for (number, mut rig) in rigs.into_iter().enumerate() {
+        rig.commands(&["put a 1"]);
+        if number == 3 {
+            // The reader gets no image, as when the fsm sleeps.
+            let guest = rig.worker.applier().guest_mut();
+            guest.unload();
+            guest.publish(guest.published().applied(), WorkerState::Running);
+            assert!(!rig.worker.published().has_image());
+        }
+        for _ in 0..3 {
+            rig.ask("spoil a");
+            let same_batch = rig
+                .reader
+                .query_too(Clocks::default(), [0; 32], 0, b"get a", None);
+            assert_eq!(same_batch.expect("works").1, Reply::Ok(b"1"[..].into()));
+        }
+        assert_eq!(rig.machines.leak(), None);
+        // Only a logical fsm needs an instance for each query.
+        assert_eq!(rig.reader.status().starts, if number == 0 { 6 } else { 1 });
+    }
+}
+
+#[test]
+fn a_query_draws_from_the_seed_that_it_is_given() {
+    let mut rig = Rig::imaged(1000, &[]);
+    for seed in [[1; 32], [2; 32]] {
+        let (_, reply) = rig
+            .reader
+            .query(Clocks::default(), seed, 0, b"random", None)
+            .expect("works");
+        assert_eq!(reply, Reply::Ok(Digest(seed).to_string().into()));
+    }
 }
 
 #[test]
@@ -173,7 +214,7 @@ fn a_reader_without_its_snapshot_file_asks_to_try_again() {
 
 #[test]
 fn a_twin_that_was_dropped_is_made_again() {
-    let mut rig = Rig::created(&[]);
+    let mut rig = Rig::imaged(1000, &[]);
     rig.commands(&["put a 1"]);
     rig.ask("get a");
     rig.worker.published().drop_twins();

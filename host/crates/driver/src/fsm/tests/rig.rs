@@ -316,7 +316,8 @@ impl Rig {
             monotonic: now,
             wall: self.wall,
         };
-        self.reader.query(now, min_index, request.as_bytes(), None)
+        self.reader
+            .query(now, [0; 32], min_index, request.as_bytes(), None)
     }
 
     /// Runs a query that must succeed, and returns its result.

@@ -137,6 +137,45 @@ fn no_command_is_called_more_than_a_few_times_however_many_are_undone() {
 }
 
 #[test]
+fn an_undo_after_a_recent_one_repeats_no_earlier_entry() {
+    let rig = &mut Rig::running(&with_methods(&[]), Some(1000));
+    rig.call(&[UNDONE]);
+    let before = rig.machines.calls();
+    for _ in 0..5 {
+        rig.call(&[ADD]);
+        rig.call(&[UNDONE]);
+    }
+    assert_eq!(rig.machines.calls() - before, 10);
+    assert_eq!(rig.ask("get n"), "5");
+}
+
+#[test]
+fn an_undo_in_place_and_a_rebuild_lead_to_the_same_outcomes_state_and_chain() {
+    let kinds = [
+        ADD,
+        UNDONE,
+        "draw dice",
+        "draw dice;refuse",
+        "add n 1;take none",
+        ADD,
+        "trap",
+    ];
+    // The first replica is not imaged, so it rebuilds its instance for every undo.
+    let mut rigs =
+        [None, Some(0), Some(1000)].map(|freezes| Rig::running(&with_methods(&[]), freezes));
+    for entry in 0..40 {
+        let batch =
+            Vec::from_iter((0..=entry % 9).map(|at| kinds[(entry * 3 + at * at) % kinds.len()]));
+        let [rebuilt, frozen, in_place] = rigs.each_mut().map(|rig| {
+            let answers = rig.call(&batch);
+            assert_eq!(rig.machines.leak(), None);
+            (answers, rig.status().chain, rig.ask("history"))
+        });
+        assert_eq!([&frozen, &in_place], [&rebuilt; 2], "entry {entry}");
+    }
+}
+
+#[test]
 fn a_strict_session_ends_where_it_does_not_succeed_and_its_neighbours_go_on() {
     let endings = [
         (UNDONE, "no"),

@@ -233,8 +233,12 @@ impl Machine for TimedMachine {
         self.instance.query(environment, request)
     }
 
-    fn undo_queries(&mut self) -> bool {
-        self.instance.undo_queries()
+    fn prepare_undo(&mut self) -> Result<(), Fault> {
+        self.instance.prepare_undo()
+    }
+
+    fn undo(&mut self) -> bool {
+        self.instance.undo()
     }
 
     fn drawn(&self) -> Draws {

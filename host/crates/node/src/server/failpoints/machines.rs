@@ -163,8 +163,12 @@ impl Machine for FailingMachine {
         self.machine.query(environment, request)
     }
 
-    fn undo_queries(&mut self) -> bool {
-        self.machine.undo_queries()
+    fn prepare_undo(&mut self) -> Result<(), Fault> {
+        self.machine.prepare_undo()
+    }
+
+    fn undo(&mut self) -> bool {
+        self.machine.undo()
     }
 
     fn drawn(&self) -> Draws {

@@ -12,6 +12,7 @@ use coracle_contract::Reply;
 use coracle_driver::fsm::{Clocks, QueryError, Reader};
 use coracle_proto::{GroupId, Index};
 use prometheus_client::metrics::histogram::Histogram;
+use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::oneshot;
 
 use super::Batch;
@@ -127,12 +128,19 @@ impl ReaderActor {
                 monotonic: self.clock.now(),
                 wall: self.cluster.time.now(),
             };
+            let mut seed = [0; 32];
+            if SystemRandom::new().fill(&mut seed).is_err() {
+                let reason = "the operating system provides no random numbers".into();
+                results.push(Err(QueryError::Unavailable { reason }));
+                break;
+            }
             let result = match results.last() {
-                None => self.reader.query(now, query.min_index, body, caller),
+                None => self.reader.query(now, seed, query.min_index, body, caller),
                 Some(Ok(_))
                     if bytes < BATCH_REPLY_BYTES && now.monotonic.since(began) < BATCH_TIME =>
                 {
-                    self.reader.query_too(now, query.min_index, body, caller)
+                    self.reader
+                        .query_too(now, seed, query.min_index, body, caller)
                 }
                 Some(_) => break,
             };
