@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 #![allow(clippy::print_stdout, reason = "steps explain a failure")]
 
+mod cluster_version;
 mod folder_0a26aa28;
 mod folder_642a4fd;
 mod folder_944e5cb;
