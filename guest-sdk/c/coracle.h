@@ -16,8 +16,9 @@
 //     CORACLE_METHODS(methods, total, data)
 //
 // or CORACLE_METHODS_BY_HAND(methods, snapshot, restore). A method takes either nothing or a json * object of
-// arguments, which it must validate. Its reply must be JSON; a bare ACCEPTED replies null. A refusal undoes the
-// command.
+// arguments, which it must validate. Its reply must be JSON; a bare ACCEPTED replies null.
+//
+// A refusal undoes the command, in both kinds of machine.
 //
 // printf writes to the node's log. time and rand return the same values on all replicas.
 #ifndef CORACLE_H
@@ -56,7 +57,7 @@
 
 typedef enum { ACCEPTED, REFUSED } answer;
 #define reply(...) coracle_answer(ACCEPTED, __VA_ARGS__) // Formats like printf.
-#define refuse(...) coracle_answer(REFUSED, __VA_ARGS__) // Undoes changes only in a named method.
+#define refuse(...) coracle_answer(REFUSED, __VA_ARGS__) // Undoes the changes of the command.
 answer reply_bytes(const void *bytes, size_t size);
 
 // A JSON value. Lists and objects preserve insertion order. To iterate:
@@ -104,16 +105,15 @@ void coracle_log(int level, const char *format, ...) CORACLE_PRINTS(2);
 enum { CORACLE_TRACE, CORACLE_DEBUG, CORACLE_INFO, CORACLE_WARN, CORACLE_ERROR };
 
 // These macros declare methods. Clients can call commands and queries. Timers can call commands and timer methods.
-// Coracle itself schedules the timer methods on_start and on_members. The optional arguments are `.doc = "..."` and
-// `.checks_first = true`. The latter promises that the method changes nothing before it refuses or waits, so that the
-// host can skip the undo.
+// Coracle itself schedules the timer methods on_start and on_members. The optional argument is `.doc = "..."`.
 #define CORACLE_COMMAND(function, ...) CORACLE_METHOD(CORACLE_IS_COMMAND, #function, function, __VA_ARGS__)
 #define CORACLE_QUERY(function, ...) CORACLE_METHOD(CORACLE_IS_QUERY, #function, function, __VA_ARGS__)
 #define CORACLE_TIMER(function, ...) CORACLE_METHOD(CORACLE_IS_TIMER, #function, function, __VA_ARGS__)
 
 // These functions emit an event, or set or cancel a timer. Only commands and timer methods may call them, and they take
-// effect only if the method succeeds. A timer is identified by its method and arguments, so setting it again
-// reschedules it. All arguments are copied. Pass NULL for null data or for no arguments.
+// effect only if the method succeeds. Each call adds a timer, and coracle_cancel removes all timers with the given
+// method and arguments. To reschedule a timer, cancel it first. All arguments are copied. Pass NULL for null data or
+// for no arguments.
 void coracle_emit(const char *topic, const json *data);
 void coracle_after(double seconds, const char *method, const json *arguments);
 void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments); // since the Unix epoch
@@ -194,7 +194,6 @@ typedef struct {
     const char *name;
     int kind;
     struct coracle_function function;
-    bool checks_first;
     const char *doc;
 } coracle_method;
 extern const struct coracle_machine {
@@ -241,6 +240,7 @@ CORACLE_IMPORT("environment", "time") uint64_t coracle_get_time(void);
 CORACLE_IMPORT("methods", "declare") void coracle_declare(const char *schema, size_t size);
 CORACLE_IMPORT("methods", "due") uint64_t coracle_get_due(void);
 CORACLE_IMPORT("methods", "client") void coracle_get_client_at(uint32_t position, coracle_option *name);
+CORACLE_IMPORT("version5", "enable") void coracle_enable_version5(void);
 CORACLE_IMPORT("log", "write") void coracle_write_log(int level, const char *text, size_t size);
 CORACLE_IMPORT("state", "[method]sink.write") void coracle_write(int sink, const char *chunk, size_t size);
 CORACLE_IMPORT("state", "[method]source.read") void coracle_read(int source, size_t max, coracle_list *chunk);
@@ -681,7 +681,7 @@ void coracle_apply_plain(char *frame) {
 // Named methods. docs/reference/contract.md specifies the formats.
 
 enum { CORACLE_NOT_YET = 2, CORACLE_BAD_CALL, CORACLE_UNDO = 128 };
-enum { CORACLE_EMIT, CORACLE_SET, CORACLE_CANCEL, CORACLE_SEND };
+enum { CORACLE_EMIT, CORACLE_CANCEL = 2, CORACLE_SEND, CORACLE_ADD };
 enum { CORACLE_NO_ANSWER, CORACLE_IF_BOUNCED, CORACLE_EVERY_ANSWER };
 enum { CORACLE_MAX_TOPIC = 256, CORACLE_MAX_DEPTH = 128 };
 static const char *const coracle_kinds[] = {"command", "query", "timer"};
@@ -689,8 +689,6 @@ static const char *const coracle_kinds[] = {"command", "query", "timer"};
 // The state of the current call.
 static struct {
     bool is_command, waits;
-    // Whether the method has written to a table. Only the host can undo such a write.
-    bool has_written;
     uint32_t position, count;
     uint64_t due;
     // A memory stream that collects `count` encoded effects in `bytes`.
@@ -823,7 +821,7 @@ static void coracle_print_call(FILE *file, const char *name, const json *argumen
 }
 
 void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments) {
-    FILE *file = coracle_begin_effect(CORACLE_SET);
+    FILE *file = coracle_begin_effect(CORACLE_ADD);
     fwrite(&nanoseconds, 8, 1, file);
     coracle_print_call(file, method, arguments);
 }
@@ -935,13 +933,13 @@ static int coracle_run_method(char *text, size_t size, int kind) {
     json arguments = {JSON_OBJECT};
     const char *problem = coracle_parse_arguments(&arguments, text ? text : "", method);
     const struct coracle_function *function = &method->function;
-    coracle_running.waits = coracle_running.has_written = false;
+    coracle_running.waits = false;
     answer result = problem ? refuse("%s: %s", name, problem)
         : function->input == CORACLE_NONE ? CORACLE_CALL(void)() : CORACLE_CALL(json *)(&arguments);
     json_set(&arguments, JSON_NULL);
     if (problem) return CORACLE_BAD_CALL;
     if (result == ACCEPTED) return coracle_check_result(method), ACCEPTED;
-    return (coracle_running.waits ? CORACLE_NOT_YET : REFUSED) | (method->checks_first && !coracle_running.has_written ? 0 : CORACLE_UNDO);
+    return (coracle_running.waits ? CORACLE_NOT_YET : REFUSED) | CORACLE_UNDO;
 }
 
 answer coracle_query_methods(char *request, size_t size) {
@@ -992,7 +990,6 @@ void coracle_declare_methods(void) {
     for (size_t at = 0; at < coracle_machine.method_count; at++) {
         const coracle_method *method = &coracle_machine.methods[at];
         fprintf(file, "%s{\"name\":\"%s\",\"kind\":\"%s\"", at ? "," : "", method->name, coracle_kinds[method->kind]);
-        if (method->checks_first) fputs(",\"checks_first\":true", file);
         if (method->doc) fputs(",\"doc\":", file), coracle_print_text(file, method->doc);
         fputc('}', file);
     }
@@ -1090,6 +1087,7 @@ __attribute__((constructor)) static void coracle_start(void) {
 
 CORACLE_EXPORT("describe") coracle_list *coracle_describe(void) {
     static coracle_list description[2];
+    coracle_enable_version5();
     if (coracle_machine.declare) coracle_machine.declare();
     description[0] = (coracle_list){(char *)coracle_machine.name, strcspn(coracle_machine.name, ".")};
     description[1] = (coracle_list){CORACLE_VERSION, strlen(CORACLE_VERSION)};

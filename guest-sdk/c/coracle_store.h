@@ -93,12 +93,10 @@ char *coracle_store_get(const char *table, coracle_bytes key, size_t *size, uint
 }
 
 void coracle_store_put(const char *table, coracle_bytes key, uint32_t version, coracle_bytes value) {
-    coracle_running.has_written = true;
     coracle_host_put(table, strlen(table), key.at, key.size, version, value.at, value.size);
 }
 
 bool coracle_store_remove(const char *table, coracle_bytes key) {
-    coracle_running.has_written = true;
     return coracle_host_remove(table, strlen(table), key.at, key.size);
 }
 
@@ -107,7 +105,6 @@ uint64_t coracle_store_count(const char *table) {
 }
 
 void coracle_store_clear(const char *table) {
-    coracle_running.has_written = true;
     coracle_host_clear(table, strlen(table));
 }
 

@@ -5,7 +5,7 @@
 //
 // Each function takes nothing, bytes as std::span<const std::byte>, or a type that maps to JSON: numbers, bool,
 // std::string, std::optional, lists, std::map with string keys, and structs of these. It returns one of those types, or
-// a std::unexpected string to refuse the command. Such a refusal does not undo earlier changes.
+// a std::unexpected string to refuse the command. A refusal undoes the changes of the command.
 //
 // The struct's fields are the state. Snapshots store them as JSON by name, unless the struct defines `void
 // snapshot(std::ostream&)` and `void restore(std::istream&)`. To migrate a saved state that does not match the fields,
@@ -17,7 +17,7 @@
 //     CORACLE_METHODS(Reminder, command<&Reminder::remind>(), timer<&Reminder::ring>(), query<&Reminder::count>())
 //
 // A method takes either nothing or a struct of arguments, whose std::optional fields the caller may omit. Its result is
-// JSON, and a refusal undoes the command.
+// JSON.
 //
 // Output goes to the log of the node. std::chrono::system_clock, std::random_device and std::rand are the same on all
 // replicas.
@@ -103,8 +103,6 @@ enum class Level { trace, debug, info, warn, error };
 void log(Level level, std::string_view text);
 
 struct Options {
-    // A promise that the method changes nothing before it refuses or waits, so that nothing has to be undone.
-    bool checks_first = false;
     std::string_view doc = "";
 };
 
@@ -136,8 +134,9 @@ template <class M, class R, class A> std::remove_cvref_t<A> arguments_of(R (M::*
 template <auto function> using Arguments = decltype(arguments_of(function));
 
 // These functions emit an event, or set or cancel a timer. Only commands and timer methods may call them, and they take
-// effect only if the method succeeds. A timer is identified by its method and arguments, so setting it again
-// reschedules it. Example: after<&Reminder::ring>(60, {"tea"}). Absolute times are nanoseconds since the Unix epoch.
+// effect only if the method succeeds. Each call adds a timer, and `cancel` removes all timers with the given method
+// and arguments. To reschedule a timer, cancel it first.
+// Example: after<&Reminder::ring>(60, {"tea"}). Absolute times are nanoseconds since the Unix epoch.
 void emit(std::string_view topic, const Answer& data = {});
 template <auto function> void after(double seconds, const Arguments<function>& arguments = {});
 template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments = {});
@@ -199,6 +198,7 @@ CORACLE_IMPORT("environment", "time") std::uint64_t host_time();
 CORACLE_IMPORT("methods", "declare") void host_declare(const char* schema, std::size_t size);
 CORACLE_IMPORT("methods", "due") std::uint64_t host_due();
 CORACLE_IMPORT("methods", "client") void host_client_at(std::uint32_t position, Option* name);
+CORACLE_IMPORT("version5", "enable") void host_enable_version5();
 CORACLE_IMPORT("log", "write") void host_log(Level level, const char* text, std::size_t size);
 CORACLE_IMPORT("state", "[method]sink.write") void host_write(std::uint32_t sink, const char* chunk, std::size_t size);
 CORACLE_IMPORT("state", "[method]source.read") void host_read(std::uint32_t source, std::size_t max, Bytes* chunk);
@@ -749,7 +749,7 @@ template <class M> void apply_plain(const char* frame) {
 
 // Named methods. docs/reference/contract.md specifies the formats.
 
-enum class Effect : char { emit, set, cancel, send };
+enum class Effect : char { emit, cancel = 2, send, add };
 enum class AnswersTaken : char { none, bounced, all };
 constexpr std::size_t max_topic_bytes = 256, max_name_bytes = 64;
 constexpr std::string_view kinds[] = {"command", "query", "timer"};
@@ -757,8 +757,6 @@ constexpr std::string_view kinds[] = {"command", "query", "timer"};
 // The state of the current call.
 constinit inline struct Running {
     bool is_command = false, waits = false;
-    // Whether the method has written to a table. Only the host can undo such a write.
-    bool has_written = false;
     std::uint32_t position = 0, count = 0;
     std::uint64_t due = 0;
     // The `count` encoded effects of the current command.
@@ -853,7 +851,7 @@ template <auto function> void add_call(const Arguments<function>& arguments) {
 }
 
 template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments) {
-    begin_effect(Effect::set);
+    begin_effect(Effect::add);
     add_number(running.effects, time);
     add_call<function>(arguments);
 }
@@ -983,12 +981,11 @@ inline Outcome run_method(std::string_view call, Kind kind) {
         return {bad_call, "there is no " + sought + "; there are " + (others.empty() ? "none" : others)};
     }
     bool fits;
-    running.waits = running.has_written = false;
+    running.waits = false;
     Result result = method->call(call.substr(name.size()), fits);
     if (result) return {succeeded, json_of(*result)};
     if (!fits) return {bad_call, std::move(result.error())};
-    bool is_unchanged = method->options.checks_first && !running.has_written;
-    return {(running.waits ? not_yet : refused) | (is_unchanged ? 0 : undo), std::move(result.error())};
+    return {(running.waits ? not_yet : refused) | undo, std::move(result.error())};
 }
 
 // Applies a batch of commands, and stops after the first command that the host must undo.
@@ -1026,11 +1023,10 @@ inline Result query_methods(std::string_view request) {
 inline void declare_methods() {
     struct Described {
         std::string_view name, kind, doc;
-        bool checks_first;
     };
     std::vector<Described> all;
     for (auto& [name, kind, options, call] : functions.methods) {
-        all.push_back({name, kinds[std::to_underlying(kind)], options.doc, options.checks_first});
+        all.push_back({name, kinds[std::to_underlying(kind)], options.doc});
     }
     std::string schema = "{\"methods\":" + Answer(all).text + "}";
     host_declare(schema.data(), schema.size());
@@ -1077,6 +1073,7 @@ void lend_line(char*, std::size_t);
 #define CORACLE_EXPORT(name) [[clang::export_name("coracle:fsm/machine@0.1.0#" name)]] inline
 
 CORACLE_EXPORT("describe") Bytes* describe() {
+    host_enable_version5();
     if (functions.declare) functions.declare();
     static std::string name(functions.name);
     for (char& c : name) c = std::tolower(c);

@@ -65,12 +65,10 @@ inline std::optional<Row> get(std::string_view table, std::string_view key) {
 }
 
 inline void put(std::string_view table, std::string_view key, std::uint32_t version, std::string_view value) {
-    running.has_written = true;
     host_put(table.data(), table.size(), key.data(), key.size(), version, value.data(), value.size());
 }
 
 inline bool remove(std::string_view table, std::string_view key) {
-    running.has_written = true;
     return host_remove(table.data(), table.size(), key.data(), key.size());
 }
 
@@ -95,7 +93,6 @@ inline std::vector<Row> scan(std::string_view table, Range range, std::uint32_t 
 inline std::uint64_t count(std::string_view table) { return host_count(table.data(), table.size()); }
 
 inline void clear(std::string_view table) {
-    running.has_written = true;
     host_clear(table.data(), table.size());
 }
 

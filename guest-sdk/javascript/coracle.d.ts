@@ -52,8 +52,6 @@ export interface Method {
   takes?: object;
   /** Tells clients the type of its result; nothing checks it. An object in a top-level `const Job` gets that name. */
   gives?: unknown;
-  /** It changes nothing before it refuses or waits. Then nothing has to be undone, which is faster. */
-  checksFirst?: boolean;
   /** For people. The default is the method's doc comment in the main file. */
   doc?: string;
 }
@@ -66,10 +64,7 @@ export interface Members {
   witnesses: number[];
 }
 
-/**
- * Refuses a command or query. The client gets the message. What a named method has done until then is undone; what
- * `apply` has changed stays changed.
- */
+/** Refuses a command or query. The client gets the message, and the changes of the command are undone. */
 export class Refusal extends Error {
   constructor(message: string);
 }
@@ -83,13 +78,16 @@ export class Wait extends Error {
 /** Tells those who watch or wait for the topic, if the command succeeds. A topic is 1 to 256 bytes of printable text. */
 export function emit(topic: string, data?: unknown): void;
 
-/** Calls a timer or command so many seconds from now. A timer with the same method and arguments is moved. */
+/**
+ * Adds a timer that calls a timer method or command so many seconds from now, even if an equal timer is pending. To
+ * reschedule a timer, `cancel` it first.
+ */
 export function after(seconds: number, method: string, args?: object): void;
 
 /** The same at a time: a Date, or milliseconds as from `Date.now()`. */
 export function at(time: Date | number, method: string, args?: object): void;
 
-/** Removes the timer with this method and these arguments, if there is one. */
+/** Removes all timers with this method and these arguments. */
 export function cancel(method: string, args?: object): void;
 
 /** A name from `static timers` that takes `answer: Answer`, alone or with its other arguments. */

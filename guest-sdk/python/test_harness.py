@@ -307,8 +307,8 @@ class Harnesses(unittest.TestCase):
         self.assertRaises(BadCall, answer, later, "bell")
         self.assertEqual([each.dormant for each in later.timers], [True])
 
-    def test_with_one_apply_a_bug_is_undone_and_a_refusal_is_not(self):
+    def test_with_one_apply_a_bug_and_a_refusal_are_undone(self):
         total = Harness(Sum)
         self.assertRaises(Refused, total.apply, 14)
         self.assertRaises(Trap, total.apply, 13)
-        self.assertEqual((total.state.total, total.query()), (14, b"\xff"))
+        self.assertEqual((total.state.total, total.query()), (0, b"\xff"))

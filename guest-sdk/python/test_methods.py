@@ -82,7 +82,7 @@ class Host:
         match self.number(1):
             case 0:
                 return f"~ {self.text()} {self.text()}"
-            case 1:
+            case 4:
                 time, call = self.number(8), self.text()
                 self.timers[call] = time
                 return time, call
@@ -123,7 +123,7 @@ class Probe:
             raise Wait("more")
         return self.count
 
-    @command(checks_first=True)
+    @command
     def careful(self, wait: bool) -> None:
         emit("dropped")
         raise Wait("later") if wait else Refused("no")
@@ -192,10 +192,10 @@ class Calls(unittest.TestCase):
     def test_a_frame_ends_with_what_must_be_undone(self):
         self.assertEqual(self.host.apply('add {"n":-1}', "add"), [(129, "negative", [])])
         self.assertEqual(self.host.apply('add {"n":0}', "add"), [(130, "more", [])])
+        self.assertEqual(self.host.apply('careful {"wait":true}', "add"), [(130, "later", [])])
 
-    def test_a_frame_goes_on_after_a_method_that_checks_first(self):
-        outcomes = self.host.apply('careful {"wait":true}', 'careful {"wait":false}', "add")
-        self.assertEqual(outcomes, [(2, "later", []), (1, "no", []), (0, "1", ["~ added 1"])])
+    def test_checks_first_is_rejected_with_the_repair(self):
+        self.assertRaisesRegex(TypeError, "`checks_first`.*coracle sdk update", command, checks_first=True)
 
     def test_bad_calls_say_why(self):
         for call, reason in [
@@ -272,7 +272,6 @@ class Calls(unittest.TestCase):
         add = {"name": "add", "kind": "command", "doc": "Adds.", "result": integer}
         self.assertEqual(methods["add"], add | {"params": [{"name": "n", "type": integer, "optional": True}]})
         self.assertEqual([name for name in methods if methods[name]["kind"] == "timer"], ["ring", "on_members"])
-        self.assertIs(methods["careful"]["checks_first"], True)
         self.assertEqual(methods["who"]["result"]["prefixItems"][0], {"anyOf": [string, {"type": "null"}]})
         properties = {"name": string, "below": {"type": "array", "items": {}}}
         tree = {"type": "object", "title": "Tree", "properties": properties, "required": ["name"]}
@@ -393,7 +392,7 @@ class Templates(unittest.TestCase):
             answers, effects = [], []
             if verb == "apply":
                 ((status, answer, effects),) = node.apply(rest)
-                answers = [f"{'=!?'[status]} {answer}"]
+                answers = [f"{'=!?'[status % 128]} {answer}"]
             elif verb == "query":
                 answers = [f"= {node.query(rest)}"]
             elif verb == "wait":
@@ -422,6 +421,6 @@ class Templates(unittest.TestCase):
             node = Host(self, import_module("short_queue").Machine.__wrapped__)
         self.assertEqual(node.apply('push {"job":"a"}', "take")[1][1], '[1000000000,"a"]')
         self.assertEqual(node.wait(30), ['~ ready "a"'])
-        outcomes = node.apply('done {"ticket":1000000000}', "take", 'done {"ticket":1030000000}')
+        outcomes = node.apply('done {"ticket":1000000000}') + node.apply("take", 'done {"ticket":1030000000}')
         self.assertEqual([answer for _, answer, _ in outcomes], ["too late", '[1030000000,"a"]', "null"])
         self.assertEqual(node.timers, {})

@@ -52,7 +52,7 @@ class Branch:
     is_closed: bool = False
     answers: list[Answer] = field(default_factory=list)
 
-    @command(checks_first=True)
+    @command
     def transfer(self, target: str, amount: int) -> None:
         send("savings", "deposit", {"id": target, "amount": amount}, bounced=(self.refund, amount))
         if amount > self.money:

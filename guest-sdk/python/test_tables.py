@@ -40,7 +40,7 @@ class User:
 
 
 class Runner:
-    @command(checks_first=True)
+    @command
     def change(self) -> Any:
         return steps.pop(0)(self)
 
@@ -310,7 +310,7 @@ class Commands(unittest.TestCase):
         ]:
             self.assertRaisesRegex(Trap, reason, run, club, step, method)
 
-    def test_a_refusal_in_a_batch_asks_for_the_undo_only_if_it_must(self) -> None:
+    def test_a_refusal_in_a_batch_asks_for_the_undo(self) -> None:
         def refusing(step: Callable[[Club], Any], it: Club) -> None:
             step(it)
             raise Refused("no")
@@ -320,13 +320,9 @@ class Commands(unittest.TestCase):
         steps[:] = [
             lambda state: state.users.update({1: User("a")}),
             partial(refusing, lambda state: setattr(state.users[1], "age", 9)),
-            lambda state: state.users[1].age,
-            partial(refusing, lambda state: state.users.pop(1)),
             lambda state: state.users.update({2**64: User("a")}),
         ]
-        self.assertEqual(
-            [each[:2] for each in node.apply(*["change"] * 5)], [(0, "null"), (1, "no"), (0, "0"), (129, "no")]
-        )
+        self.assertEqual([each[:2] for each in node.apply(*["change"] * 3)], [(0, "null"), (129, "no")])
         self.assertEqual(node.apply("change")[0][0], 129)
 
 
@@ -397,14 +393,10 @@ class KeptParts(unittest.TestCase):
         club = keep(lambda state: [*range(20_000), state.users[0]], club_of(1))
         self.assertRaisesRegex(Trap, r"read from users\[0\]", run, club, lambda state: setattr(state.other[-1], "age", 1))
 
-    def test_a_migrated_row_is_watched_and_a_refusal_does_not_hide_the_change(self) -> None:
-        def change(it: Any) -> None:
-            it.other.append("")
-            raise Refused("no")
-
+    def test_a_migrated_row_is_watched(self) -> None:
         new = machine_of(users=(Table[int, User], table(version=2, migrate=lambda row, _: row)), other=(Any, None))
         club = keep(lambda state: state.users[0].notes, upgraded(club_of(1), new))
-        self.assertRaisesRegex(Trap, r"read from users\[0\]", run, club, change)
+        self.assertRaisesRegex(Trap, r"read from users\[0\]", run, club, lambda state: state.other.append(""))
         self.assertEqual(run(club, lambda state: state.other), [])
 
     def test_a_part_that_its_row_has_twice_is_watched(self) -> None:

@@ -2,14 +2,13 @@
 //! fields are the state, and have default values.
 //!
 //! Commands, queries and replies may have any type that `std.json` supports; strings are not quoted. Returning an error
-//! refuses a command without undoing it, but the host does undo a command that runs out of memory. Snapshots store the
-//! state as JSON, unless the machine defines `snapshot(*Machine, *std.Io.Writer) !void` and `restore(*std.Io.Reader)
-//! !Machine`. `pub const version = "1.0.0";` sets the plugin's version.
+//! refuses a command and undoes its changes. Snapshots store the state as JSON, unless the machine defines
+//! `snapshot(*Machine, *std.Io.Writer) !void` and `restore(*std.Io.Reader) !Machine`.
+//! `pub const version = "1.0.0";` sets the plugin's version.
 //!
 //! Instead of `apply` and `query`, a machine may list named methods: `pub const commands = .{ .remind, .forget };`, and
 //! likewise `queries` and `timers`. Clients cannot call timer methods. A method takes the machine and at most one
-//! struct of arguments, and its result is JSON. Returning an error undoes the method. To skip the undo for methods that
-//! change nothing before they fail, list them: `pub const checks_first = .{.forget};`.
+//! struct of arguments, and its result is JSON.
 //!
 //! If the machine defines `onStart`, the host calls it after creation, an upgrade or a restore. If the machine defines
 //! `onMembers`, the host calls it with the initial `Members` and after each membership change.
@@ -50,8 +49,7 @@ pub const List = json.List;
 /// Ordered tables of bytes, which the node keeps on disk.
 pub const store = if (has_methods) @import("coracle_store.zig") else @compileError("tables need `pub const commands` in place of `apply`");
 
-/// Returns an error that refuses the call with a formatted message. A named method's changes are undone, but changes
-/// made by `apply` are not.
+/// Returns an error that refuses the call with a formatted message. The changes of the command are undone.
 pub fn refuse(comptime format: []const u8, arguments: anytype) error{Refused} {
     refusal = std.fmt.allocPrint(arena, format, arguments) catch @panic("out of memory");
     return error.Refused;
@@ -69,18 +67,18 @@ pub fn emit(topic: []const u8, data: anytype) void {
     methods.emit(topic, data);
 }
 
-/// Calls a timer or command later: `after(.fromSeconds(30), .ring, .{ .text = text })`. A timer with the same method and
-/// arguments is rescheduled.
+/// Calls a timer or command later: `after(.fromSeconds(30), .ring, .{ .text = text })`. Each call adds a timer. To
+/// reschedule a timer, `cancel` it first.
 pub fn after(delay: std.Io.Duration, comptime method: @EnumLiteral(), arguments: anytype) void {
     at(.fromNanoseconds(@max(delay.nanoseconds, 0) +| @as(i96, environment.time())), method, arguments);
 }
 
-/// Sets a timer for an absolute time. A timer with the same method and arguments is rescheduled.
+/// Adds a timer for an absolute time.
 pub fn at(time: std.Io.Timestamp, comptime method: @EnumLiteral(), arguments: anytype) void {
     methods.timer(std.math.lossyCast(u64, time.nanoseconds), method, arguments);
 }
 
-/// Removes the timer with this method and these arguments, if there is one.
+/// Removes all timers with this method and these arguments.
 pub fn cancel(comptime method: @EnumLiteral(), arguments: anytype) void {
     methods.timer(null, method, arguments);
 }
@@ -244,6 +242,9 @@ const callers = struct {
 const positions = struct {
     extern "coracle:fsm/methods@0.1.0" fn client(position: u32, name: *Option) void;
 };
+const version5 = struct {
+    extern "coracle:fsm/version5@0.1.0" fn enable() void;
+};
 const node = struct {
     extern "coracle:fsm/log@0.1.0" fn write(level: u32, text: [*]const u8, len: usize) void;
 };
@@ -298,6 +299,7 @@ var returned: extern union { description: [2]Slice, answers: Slice, result: Resu
 
 const exports = struct {
     fn describe() callconv(.c) *anyopaque {
+        version5.enable();
         if (has_methods) methods.declare() catch @panic("out of memory");
         const version = if (@hasDecl(Machine, "version")) Machine.version else "0.1.0";
         const name = std.ascii.allocLowerString(arena, machine_name) catch unreachable;

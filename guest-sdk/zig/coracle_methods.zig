@@ -11,7 +11,7 @@ const max_topic_bytes = 256;
 const max_shown_bytes = 128;
 
 const Status = enum(u8) { ok, refused, not_yet, bad_call };
-const Effect = enum(u8) { emit, set, cancel, send };
+const Effect = enum(u8) { emit = 0, cancel = 2, send = 3, add = 4 };
 const AnswersTaken = enum(u8) { none, bounced, all };
 
 /// The answer to a message. Its strings and result are valid until the call ends.
@@ -46,8 +46,6 @@ const host = struct {
 
 /// The table access state of the running method.
 pub const store_use = struct {
-    /// Whether the method has written to a table. Only the host can undo such a write.
-    pub var has_written = false;
     /// Whether a table read is in progress. If so, data from the host is allocated in `answers`.
     pub var is_asking = false;
     /// Holds the results of table reads, and is freed after each method. The call's arena would retain the rows of a
@@ -127,7 +125,6 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
                 return bad("{s}: the arguments do not fit: {t}{f}", .{ method.name, err, json.path });
             };
             const arguments = if (@typeInfo(@TypeOf(function)).@"fn".param_types.len == 1) .{machine} else .{ machine, given };
-            store_use.has_written = false;
             defer _ = store_use.answers.reset(.free_all);
             // An inlined function would be missing from the stack trace of a panic.
             const result: anyerror!schema.Result(function) = @call(.never_inline, function, arguments);
@@ -137,7 +134,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
                 return .{
                     .status = if (waits) .not_yet else .refused,
                     .text = if (waits) awaited else reason(err),
-                    .needs_undo = !method.checks_first or store_use.has_written,
+                    .needs_undo = true,
                 };
             };
             return .{ .status = .ok, .text = toJson(value) };
@@ -174,7 +171,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             _ = json.readCommand(schema.Arguments(@field(Machine, method.function)), arena, text) catch |err| {
                 std.debug.panic("a timer cannot call {s}: {t}{f}", .{ method.name, err, json.path });
             };
-            add(if (time == null) .cancel else .set, time, &.{encodeCall(method.name, text)});
+            add(if (time == null) .cancel else .add, time, &.{encodeCall(method.name, text)});
         }
 
         /// Records a message. Unless `taken` is `.none`, call `addCallback` next.

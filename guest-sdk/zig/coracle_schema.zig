@@ -10,7 +10,6 @@ pub const Method = struct {
     name: []const u8,
     function: []const u8,
     kind: Kind,
-    checks_first: bool,
 
     pub fn isReached(method: Method, from: Kind) bool {
         return method.kind == from or (from == .timer and method.kind == .command);
@@ -32,22 +31,18 @@ pub fn hasMethods(comptime T: type) bool {
 /// Returns all methods of `Machine`. Must be called at compile time.
 pub fn methods(comptime Machine: type) []const Method {
     @setEvalBranchQuota(100_000);
+    if (@hasDecl(Machine, "checks_first")) @compileError("`checks_first` no longer exists, because every refusal is undone: delete it, or run `coracle sdk update`");
     var all: []const Method = &.{};
     for (lists) |list| if (@hasDecl(Machine, list[0])) for (@field(Machine, list[0])) |literal| {
         const name = @tagName(literal);
         if (!std.meta.hasFn(Machine, name)) @compileError("`" ++ list[0] ++ "` names " ++ name ++ ": add `pub fn " ++ name ++ "`");
         for (hooks) |hook| if (std.mem.eql(u8, name, hook[0])) @compileError("only the host calls " ++ name ++ ": remove it from `" ++ list[0] ++ "`");
-        all = all ++ .{Method{ .name = name, .function = name, .kind = list[1], .checks_first = checksFirst(Machine, name) }};
+        all = all ++ .{Method{ .name = name, .function = name, .kind = list[1] }};
     };
     for (hooks) |hook| if (std.meta.hasFn(Machine, hook[0])) {
-        all = all ++ .{Method{ .name = hook[1], .function = hook[0], .kind = .timer, .checks_first = checksFirst(Machine, hook[0]) }};
+        all = all ++ .{Method{ .name = hook[1], .function = hook[0], .kind = .timer }};
     };
     return all;
-}
-
-fn checksFirst(comptime Machine: type, comptime name: []const u8) bool {
-    if (@hasDecl(Machine, "checks_first")) for (Machine.checks_first) |entry| if (std.mem.eql(u8, @tagName(entry), name)) return true;
-    return false;
 }
 
 pub fn Arguments(comptime function: anytype) type {
@@ -67,7 +62,7 @@ pub fn write(comptime Machine: type, writer: *Writer) !void {
     inline for (comptime methods(Machine), 0..) |method, index| {
         const function = @field(Machine, method.function);
         if (index > 0) try writer.writeByte(',');
-        try writer.print("{{\"name\":\"{s}\",\"kind\":\"{t}\",\"checks_first\":{}", .{ method.name, method.kind, method.checks_first });
+        try writer.print("{{\"name\":\"{s}\",\"kind\":\"{t}\"", .{ method.name, method.kind });
         if (comptime !std.meta.hasFn(Arguments(function), "jsonParse")) {
             const info = @typeInfo(Arguments(function)).@"struct";
             try writer.writeAll(",\"params\":[");

@@ -31,13 +31,11 @@ pub fn get(table: []const u8, key: []const u8) ?Row {
 
 /// Adds or replaces a row.
 pub fn put(table: []const u8, key: []const u8, version: u32, value: []const u8) void {
-    use.has_written = true;
     host.put(table.ptr, table.len, key.ptr, key.len, version, value.ptr, value.len);
 }
 
 /// Deletes a row, and returns whether the row existed.
 pub fn remove(table: []const u8, key: []const u8) bool {
-    use.has_written = true;
     return host.remove(table.ptr, table.len, key.ptr, key.len);
 }
 
@@ -67,7 +65,6 @@ pub fn count(table: []const u8) u64 {
 
 /// Deletes all rows of the table.
 pub fn clear(table: []const u8) void {
-    use.has_written = true;
     host.clear(table.ptr, table.len);
 }
 

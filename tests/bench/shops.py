@@ -8,7 +8,6 @@ Each program builds the plugins with its own SDKs. The systems take turns in eve
 """
 
 import argparse
-import re
 import shutil
 import statistics
 import sys
@@ -30,7 +29,6 @@ ITEMS = 1000
 ORDERS_PER_CUSTOMER = 20
 STOCK = 10**9
 SOURCES = {"rust": "src/lib.rs", "go": "main.go", "javascript": "main.js", "python": "main.py"}
-CHECKS_FIRST = re.compile(r"\(checks_first(=True)?\)|\.ChecksFirst\(\)|, checksFirst: true")
 
 
 @dataclass(frozen=True)
@@ -120,16 +118,16 @@ class Shop(Coracle):
         return requests * 1e6 / microseconds, fuel / calls
 
 
-def build(program: Path, language: str, application: str, folder: Path, *, checks_first: bool = True) -> Path:
+def build(program: Path, language: str, application: str, folder: Path) -> Path:
     """Builds a plugin, unless the folder has it already."""
-    plugin = folder / f"{application}-{language}{'' if checks_first else '-undone'}.wasm"
+    plugin = folder / f"{application}-{language}.wasm"
     if not plugin.exists():
         project = folder / language / "shop"
         shutil.rmtree(project, ignore_errors=True)
         run(program, "new", project, "--lang", language, "--template", "shop")
         source = project / SOURCES[language]
         text = (source if application == "shop" else HERE / application / source.name).read_text()
-        source.write_text(text if checks_first else CHECKS_FIRST.sub("", text))
+        source.write_text(text)
         run(program, "build", project)
         (project / "shop.wasm").rename(plugin)
     return plugin
@@ -153,9 +151,6 @@ def compare(options: argparse.Namespace, language: str, folder: Path) -> None:
         for name, load in LOADS.items():
             if name not in options.loads:
                 continue
-            for shop in shops if load.has_refusals else []:
-                plugin = build(shop.program, language, options.application, shop.plugin.parent, checks_first=False)
-                shop.ask("upgrade", "shop", plugin, "--timeout", "10m")
             rounds = defaultdict(list)
             for number in range(options.rounds):
                 baseline = postgres.measure(load, options.customers, options.seconds)

@@ -89,19 +89,15 @@ func (s *service) command(list, text []byte) ([]byte, byte) {
 	if err != nil {
 		return append(list, err.Error()...), statusBadCall
 	}
-	list, mustUndo, err := s.call(m, list)
+	list, err = s.call(m, list)
 	if err == nil {
 		return list, statusOK
 	}
-	var undo byte
-	if mustUndo || !m.checksFirst {
-		undo = statusUndo
-	}
 	var topic notYet
 	if errors.As(err, &topic) {
-		return append(list, topic...), statusNotYet | undo
+		return append(list, topic...), statusNotYet | statusUndo
 	}
-	return append(list, err.Error()...), statusRefused | undo
+	return append(list, err.Error()...), statusRefused | statusUndo
 }
 
 func (s *service) query(text []byte) error {
@@ -109,7 +105,7 @@ func (s *service) query(text []byte) error {
 	if err != nil {
 		return fmt.Errorf("%s%w", badQuery, err)
 	}
-	list, _, err := s.call(m, out.AvailableBuffer())
+	list, err := s.call(m, out.AvailableBuffer())
 	out.Write(list)
 	if topic := notYet(""); err != nil && errors.As(err, &topic) {
 		return errors.New(queryWaits + string(topic))
@@ -134,14 +130,12 @@ func (s *service) prepare(text []byte, kind methodKind) (*Method, error) {
 	return m, nil
 }
 
-// call runs a method and stores the rows that it changed. If mustUndo is true, the host must undo the call even if the
-// method is declared with ChecksFirst.
-func (s *service) call(m *Method, list []byte) (_ []byte, mustUndo bool, err error) {
+// call runs a method and stores the rows that it changed.
+func (s *service) call(m *Method, list []byte) ([]byte, error) {
 	if s.hasTables() {
 		return s.tables.call(m, list)
 	}
-	list, err = m.call(list)
-	return list, false, err
+	return m.call(list)
 }
 
 // call runs the method with the decoded arguments, and appends the result to list on success.

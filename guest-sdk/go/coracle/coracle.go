@@ -15,7 +15,8 @@ var Version = "0.1.0"
 
 // Run makes a machine of a pointer to its state. That is all that main has to do.
 //
-// Apply answers a command and may change the state. Query answers a question and may not. An error refuses what was asked.
+// Apply answers a command and may change the state. Query answers a question and may not. An error refuses what was
+// asked, and undoes what Apply has changed.
 // Commands and questions are JSON, or text where their type takes text; a []byte gets them as they are. Answers are written
 // in the same way.
 //

@@ -26,6 +26,7 @@ import (
 func describe() *[4]uint32 {
 	defer explain()
 	begin()
+	enableVersion5()
 	dispatch.describe()
 	lend(0, []byte(strings.ToLower(reflect.TypeOf(state).Elem().Name())))
 	lend(2, []byte(Version))
@@ -233,6 +234,9 @@ func writeTo(s sink, text *byte, size uint32)
 
 //go:wasmimport coracle:fsm/state@0.1.0 [method]source.read
 func readFrom(s source, most uint32, list *[2]uint32)
+
+//go:wasmimport coracle:fsm/version5@0.1.0 enable
+func enableVersion5()
 
 //go:wasmimport wasi_snapshot_preview1 coracle_line
 func joinLines(line *[4096]byte, size uint32)

@@ -31,8 +31,8 @@ func Emit(topic string, data any) {
 	running.effects = setSize(list, begin)
 }
 
-// After sets a timer that calls a command or timer method after a delay. arguments is the method's argument struct, or
-// nil. The method and arguments identify the timer, so setting the same timer again reschedules it.
+// After adds a timer that calls a command or timer method after a delay, even if an equal timer is pending. arguments
+// is the method's argument struct, or nil. To reschedule a timer, [Cancel] it first.
 func After(delay time.Duration, method, arguments any) {
 	if delay > 1 && delay < shortDelay && !isDirectCall() {
 		warnOnce("coracle.After got a delay below 0.1 ms; a plain number is nanoseconds, so write 30*time.Second")
@@ -60,7 +60,7 @@ func At(due time.Time, method, arguments any) {
 	setTimer("At", int64(due.Sub(time.Unix(0, 0))), method, arguments)
 }
 
-// Cancel removes the timer with this method and these arguments, if there is one.
+// Cancel removes all timers with this method and these arguments.
 func Cancel(method, arguments any) {
 	if !isDirectCall() {
 		running.effects = appendCall(beginEffect("Cancel", cancelEffect), cancelEffect, method, arguments)
@@ -103,9 +103,10 @@ func (n notYet) Error() string { return "not yet: waiting for " + string(n) }
 
 const (
 	emitEffect byte = iota
-	setEffect
+	_               // The effect with which earlier SDKs replaced a timer.
 	cancelEffect
 	sendEffect
+	addEffect
 )
 
 // maxTopicBytes is the host's limit on the length of a topic.
@@ -143,8 +144,8 @@ func setTimer(function string, due int64, method, arguments any) {
 	if isDirectCall() {
 		return
 	}
-	list := binary.LittleEndian.AppendUint64(beginEffect(function, setEffect), uint64(max(due, 1)))
-	running.effects = appendCall(list, setEffect, method, arguments)
+	list := binary.LittleEndian.AppendUint64(beginEffect(function, addEffect), uint64(max(due, 1)))
+	running.effects = appendCall(list, addEffect, method, arguments)
 }
 
 // appendCall appends the command that a timer will run, with a length prefix.
@@ -173,19 +174,19 @@ func appendCall(list []byte, effect byte, method, arguments any) []byte {
 		if list = a.appendGiven(list); a.trial == nil {
 			break
 		}
-		if effect == setEffect {
+		if effect == addEffect {
 			// Validate the arguments now, or the error would appear only when the timer fires.
 			if failure := a.trial.read(list[start:], false); failure != nil {
 				panic(fmt.Sprintf("a timer cannot call %s: %v", m.name, failure))
 			}
+			break
 		}
 		return m.cancelOldName(setSize(list, begin), list[start:])
 	}
 	return setSize(list, begin)
 }
 
-// cancelOldName adds an effect that removes the same timer if an SDK up to 0.3.0 has set it under another name. That
-// effect goes before the current one, because a host that compares values would cancel a new timer too.
+// cancelOldName adds an effect that removes the same timer if an SDK up to 0.3.0 has set it under another name.
 func (m *Method) cancelOldName(list, spelled []byte) []byte {
 	old := m.arguments.appendGivenFor(forOldTimer, nil)
 	if bytes.Equal(old, spelled) {

@@ -66,10 +66,9 @@ type Members struct {
 
 // A Method is a declaration for [Serve].
 type Method struct {
-	kind        methodKind
-	function    reflect.Value
-	doc         string
-	checksFirst bool
+	kind     methodKind
+	function reflect.Value
+	doc      string
 
 	name string
 	// arguments is nil if the method has no parameter, and result is nil if the method returns no value.
@@ -78,13 +77,6 @@ type Method struct {
 	mayRefuse bool
 	// besideAnswer describes the arguments other than Answer. It is nil until the method is used as a callback.
 	besideAnswer *arguments
-}
-
-// ChecksFirst declares that the method changes nothing before it refuses or waits. The host then skips the undo, which
-// makes refusals faster.
-func (m Method) ChecksFirst() Method {
-	m.checksFirst = true
-	return m
 }
 
 // Doc sets the method's description in the schema that clients see.

@@ -70,7 +70,7 @@ func (h *harbour) Shout() { Emit("noise", nil) }
 
 func serveHarbour(t *testing.T) *harbour {
 	h := &harbour{}
-	Serve(h, Command(h.Arrive), Command(h.Leave).ChecksFirst(), Command(h.Load), Command(h.Postpone),
+	Serve(h, Command(h.Arrive), Command(h.Leave), Command(h.Load), Command(h.Postpone),
 		Timer(h.Sweep), Timer(h.OnMembers), Query(h.Lists), Query(h.Shout))
 	if err := served.err(); err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func outcomes(due uint64, commands ...string) (spelled []string) {
 				switch out.Next(1)[0] {
 				case emitEffect:
 					line += " | emit " + text() + " " + text()
-				case setEffect:
+				case addEffect:
 					line += fmt.Sprint(" | set ", binary.LittleEndian.Uint64(out.Next(8)), " ", text())
 				case cancelEffect:
 					line += " | cancel " + text()
@@ -126,11 +126,10 @@ func bug(do func()) (err error) {
 func TestAFrameEndsWithWhatMustBeUndone(t *testing.T) {
 	serveHarbour(t)
 	same(t, outcomes(0,
-		"arrive {\"boat_id\":\"a\",\n\"nights\":0,\"berth\":{\"row\":1}}", "leave", `arrive {"boat_id":"b"}`,
+		"arrive {\"boat_id\":\"a\",\n\"nights\":0,\"berth\":{\"row\":1}}", `arrive {"boat_id":"b"}`,
 		`arrive {"boat_id":"c","nights":10}`, "leave",
 	), []string{
 		`0 {"BoatID":"a","Nights":0,"Flag":"none","Berth":{"row":1,"note":null}} | emit arrived "a"`,
-		"2 tide",
 		`0 {"BoatID":"b","Nights":2,"Flag":"none","Berth":null} | emit arrived "b"`,
 		"129 too long",
 	})
@@ -166,7 +165,7 @@ func TestTimersReachCommandsAndTheirOwnMethods(t *testing.T) {
 	serveHarbour(t)
 	const due = 7e9
 	same(t, outcomes(due, "sweep {}"), []string{"0 7"})
-	same(t, outcomes(due, "leave {}"), []string{"2 tide"})
+	same(t, outcomes(due, "leave {}"), []string{"130 tide"})
 	same(t, outcomes(due, `on_members {"index":3,"learners":[],"voters":[1,2],"witnesses":[]}`), []string{"0 2"})
 	same(t, outcomes(due, "lists")[0][0], byte('3'))
 	same(t, Due().IsZero(), true)
@@ -212,7 +211,7 @@ func TestAWrongEffectIsABugAtOnce(t *testing.T) {
 
 func TestTheSchemaHasTheTypes(t *testing.T) {
 	h := &harbour{}
-	Serve(h, Command(h.Arrive).Doc("Moors."), Command(h.Leave).ChecksFirst(), Event[map[string]time.Time]("tide"))
+	Serve(h, Command(h.Arrive).Doc("Moors."), Command(h.Leave), Event[map[string]time.Time]("tide"))
 	var schema struct {
 		Methods []map[string]json.RawMessage
 		Events  json.RawMessage
@@ -230,7 +229,7 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 		`"required":["row"],"title":"berth","type":"object"},{"type":"null"}]}}]`)
 	same(t, strings.Contains(string(schema.Methods[0]["result"]), `"required":["row","note"]`), true)
 	leave, _ := json.Marshal(schema.Methods[1])
-	same(t, string(leave), `{"checks_first":true,"kind":"command","name":"leave","params":[],"result":{"type":"null"}}`)
+	same(t, string(leave), `{"kind":"command","name":"leave","params":[],"result":{"type":"null"}}`)
 	same(t, string(schema.Events), `[{"topic":"tide",`+
 		`"type":{"additionalProperties":{"format":"date-time","type":"string"},"type":"object"}}]`)
 }

@@ -196,7 +196,7 @@ func (i *instance) Query(world native.World, question string) native.Outcome {
 
 func outcomeOf(refusal error) native.Outcome {
 	if refusal != nil {
-		return native.Outcome{Status: native.Refused, Text: refusal.Error()}
+		return native.Outcome{Status: native.Refused, Text: refusal.Error(), Undo: true}
 	}
 	return native.Outcome{Text: out.String()}
 }

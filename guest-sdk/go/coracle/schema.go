@@ -35,9 +35,6 @@ func (m *Method) describe() record {
 	if m.doc != "" {
 		described["doc"] = m.doc
 	}
-	if m.checksFirst {
-		described["checks_first"] = true
-	}
 	if m.result != nil {
 		described["result"] = schemaBuilder{}.shape(m.result.plan)
 	}

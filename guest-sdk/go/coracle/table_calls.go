@@ -28,8 +28,6 @@ type database struct {
 	names int
 
 	access access
-	// hasWritten is true once the current call has sent a write to the host.
-	hasWritten bool
 	// refusal is the error passed to must. It refuses the call even if the machine recovers from the panic.
 	refusal *fault
 	// hasMigrated is true once this instance has migrated a row for the host.
@@ -72,25 +70,24 @@ func (db *database) must(failure *fault) {
 	}
 }
 
-func (db *database) call(m *Method, list []byte) (_ []byte, mustUndo bool, err error) {
+func (db *database) call(m *Method, list []byte) ([]byte, error) {
 	allowed, answered := writeAccess, list
 	if m.kind == queryMethod {
 		allowed = readAccess
 	}
-	err = db.transact(allowed, func() (err error) {
+	err := db.transact(allowed, func() (err error) {
 		answered, err = m.call(list)
 		return err
 	})
 	if err != nil {
-		// ChecksFirst does not cover refusals by a table, which may occur after the method has changed the state.
-		return list, db.hasWritten || db.refusal != nil, err
+		return list, err
 	}
-	return answered, false, nil
+	return answered, nil
 }
 
 // transact calls run with access to the tables, stores the changed rows on success, and then releases all rows.
 func (db *database) transact(allowed access, run func() error) (err error) {
-	db.access, db.hasWritten, db.refusal = allowed, false, nil
+	db.access, db.refusal = allowed, nil
 	defer func() {
 		db.access = noAccess
 		for _, t := range db.tables {
@@ -118,16 +115,13 @@ func (db *database) transact(allowed access, run func() error) (err error) {
 }
 
 func (db *database) put(table, key string, layout uint32, value []byte) {
-	db.hasWritten = true
 	hostStore.Put(table, key, layout, value)
 }
 
 func (db *database) remove(table, key string) bool {
-	db.hasWritten = true
 	return hostStore.Remove(table, key)
 }
 
 func (db *database) clear(table string) {
-	db.hasWritten = true
 	hostStore.Clear(table)
 }

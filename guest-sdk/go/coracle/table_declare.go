@@ -21,7 +21,7 @@ type tableSet interface {
 	open(load func() error) error
 	findOtherReferences(k *keeper)
 	adopt(r *reader, id tableID)
-	call(m *Method, list []byte) (_ []byte, mustUndo bool, err error)
+	call(m *Method, list []byte) ([]byte, error)
 }
 
 func (s *service) hasTables() bool { return s != nil && s.tables != nil }

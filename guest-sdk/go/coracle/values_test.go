@@ -61,12 +61,12 @@ func TestEffectsKeepTheirValuesOrReportTheMistake(t *testing.T) {
 	set := func(given weight) func(*scales) { return func(s *scales) { After(time.Second, s.Weigh, given) } }
 	const cancelsOldName = "\x02\x23\x00\x00\x00" + `weigh {"mass":12345678901234567000}`
 	const newName = "\x23\x00\x00\x00" + `weigh {"mass":12345678901234567168}`
-	const setsInASecond = "\x01\x01\xca\x9a\x3b\x00\x00\x00\x00"
+	const setsInASecond = "\x04\x01\xca\x9a\x3b\x00\x00\x00\x00"
 	for _, each := range []struct {
 		action func(*scales)
 		want   string
 	}{
-		{set(large), cancelsOldName + setsInASecond + newName},
+		{set(large), setsInASecond + newName},
 		{func(s *scales) { Cancel(s.Weigh, large) }, cancelsOldName + "\x02" + newName},
 		{set(weight{Rough: 123456792}), `{"rough":123456792}`},
 		{set(weight{Exact: "0.12345678901234567890123"}), `{"exact":0.12345678901234567890123}`},

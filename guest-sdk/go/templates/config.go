@@ -85,7 +85,7 @@ func next(last int) int {
 func main() {
 	c := &Config{Values: map[string]Entry{}}
 	coracle.Serve(c,
-		coracle.Command(c.Set).ChecksFirst().Doc("Sets a key, and returns its version. An absent key has version 0."),
+		coracle.Command(c.Set).Doc("Sets a key, and returns its version. An absent key has version 0."),
 		coracle.Command(c.Remove).Doc("Removes a key, and returns whether it existed."),
 		coracle.Query(c.Get),
 		coracle.Query(c.Entries),

@@ -106,8 +106,8 @@ func main() {
 	q := &Queue{Ready: []Job{}, Taken: map[int]Job{}, Dead: []string{}}
 	coracle.Serve(q,
 		coracle.Command(q.Push).Doc("Adds a job, and returns how many are ready."),
-		coracle.Command(q.Take).ChecksFirst().Doc("Gives out the oldest job for some seconds."),
-		coracle.Command(q.Done).ChecksFirst().Doc("Finishes a job that was taken."),
+		coracle.Command(q.Take).Doc("Gives out the oldest job for some seconds."),
+		coracle.Command(q.Done).Doc("Finishes a job that was taken."),
 		coracle.Command(q.Revive).Doc("Makes the dead jobs ready again, and returns how many they are."),
 		coracle.Timer(q.Expire),
 		coracle.Query(q.Stats),

@@ -195,9 +195,9 @@ func main() {
 	s := &Shop{Charging: []int{}}
 	coracle.Serve(s,
 		coracle.Command(s.Restock).Doc("Adds to the stock of an item, and returns the new count."),
-		coracle.Command(s.Reserve).ChecksFirst().Doc("Reserves stock for a time, and returns the order ID."),
-		coracle.Command(s.Checkout).ChecksFirst().Doc("Charges for an order. Its expiry is suspended meanwhile."),
-		coracle.Command(s.Pay).ChecksFirst().Doc("Marks an order as paid, so that it does not expire."),
+		coracle.Command(s.Reserve).Doc("Reserves stock for a time, and returns the order ID."),
+		coracle.Command(s.Checkout).Doc("Charges for an order. Its expiry is suspended meanwhile."),
+		coracle.Command(s.Pay).Doc("Marks an order as paid, so that it does not expire."),
 		coracle.Timer(s.Expire),
 		coracle.Timer(s.Charged),
 		coracle.Query(s.Available),

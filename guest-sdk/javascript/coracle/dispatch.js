@@ -100,7 +100,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
         } catch (error) {
           const [status, message] = statusOfError(error, method);
           drain();
-          isUndone = tables?.mustUndo(error) || (status !== BAD_CALL && !(isCalled && method?.checksFirst));
+          isUndone = isCalled || status !== BAD_CALL;
           tables?.end(!isUndone);
           reply.length = slot;
           reply.push(String.fromCharCode(isUndone ? status + UNDO : status), number(message.length), message);

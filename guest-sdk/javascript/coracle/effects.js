@@ -125,10 +125,10 @@ function nanoseconds(amount, unit) {
   return BigInt(Math.floor(amount)) * BigInt(unit) + BigInt(Math.round((amount % 1) * unit));
 }
 
-/** @type {(time: bigint) => string} Encodes the header of an effect that sets a timer. */
+/** @type {(time: bigint) => string} Encodes the header of an effect that adds a timer. */
 function setTimerHeader(time) {
   const due = time < MAX_TIME_NANOS ? time : MAX_TIME_NANOS;
-  return `\x01${number(Number(due & 0xffff_ffffn))}${number(Number(due >> 32n))}`;
+  return `\x04${number(Number(due & 0xffff_ffffn))}${number(Number(due >> 32n))}`;
 }
 
 /** @param {unknown} name */
@@ -156,9 +156,8 @@ function addTimerEffect(verb, head, name, args = {}) {
     }
     if (!hasOneSpelling(received)) normal = normalArguments(method, json, received);
   }
-  if (normal !== json) {
-    // SDKs up to 0.3.0 named the same timer by its arguments as they were given. That name is cancelled first,
-    // because a host that compares values would cancel the new timer too.
+  if (head === CANCEL && normal !== json) {
+    // SDKs up to 0.3.0 named the same timer by its arguments as they were given.
     const verbatim = `${method.name} ${json}`;
     reply.push(CANCEL, number(verbatim.length), verbatim);
     running.effects++;

@@ -15,7 +15,7 @@ export function hasMethods(Machine) {
   // A machine with `apply` may use static fields with these names for other purposes.
   return declared.some(
     ([name, declaration]) =>
-      name === "apply" || ["takes", "gives", "checksFirst"].some((key) => key in Object(declaration)),
+      name === "apply" || ["takes", "gives"].some((key) => key in Object(declaration)),
   );
 }
 

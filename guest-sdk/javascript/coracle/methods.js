@@ -12,13 +12,12 @@ import { Integer, typeOf } from "./types.js";
 /** @import { Classes } from "./classes.js" */
 /** @import { Described } from "./described.js" */
 /** @import { MachineClass } from "./kind.js" */
-/** @typedef {{ takes?: unknown, gives?: unknown, checksFirst?: boolean, doc?: string }} Declaration */
+/** @typedef {{ takes?: unknown, gives?: unknown, doc?: string }} Declaration */
 
 /**
  * @typedef {object} Method
  * @property {string} name The method's name in the schema.
  * @property {"command" | "query" | "timer"} kind
- * @property {boolean} checksFirst
  * @property {(args: unknown) => unknown} code
  * @property {(text: string) => unknown} read Parses the arguments, or throws a Misfit.
  * @property {{ name: string, type: Described, optional?: true }[]} [params] Undefined if the host cannot check them.
@@ -34,7 +33,7 @@ import { Integer, typeOf } from "./types.js";
 const NAME = /^[A-Za-z_]\w{0,63}$/;
 const EXPECTED_NAME = "expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit";
 
-const KEYS = ["takes", "gives", "checksFirst", "doc"];
+const KEYS = ["takes", "gives", "doc"];
 
 /** The lifecycle methods that the host calls, with their argument types. */
 const HOOKS = new Map([
@@ -81,9 +80,8 @@ export function declared(Machine, classes, docs) {
     }
     return { topic, type: describeOutput(type, `${Machine.name}.events.${topic}`, classes) };
   });
-  const listed = Array.from(methods.values(), ({ name, kind, doc, params, openParams, result, checksFirst }) => {
-    const flags = { checks_first: checksFirst || undefined };
-    return { name, kind, doc: doc || undefined, params, open_params: openParams, result, ...flags };
+  const listed = Array.from(methods.values(), ({ name, kind, doc, params, openParams, result }) => {
+    return { name, kind, doc: doc || undefined, params, open_params: openParams, result };
   });
   return { methods, events, schema: JSON.stringify({ methods: listed, events, timers_by_value: true }) };
 }
@@ -91,7 +89,10 @@ export function declared(Machine, classes, docs) {
 /** @type {(Machine: MachineClass, name: string, kind: string, declaration: Declaration) => string | undefined} */
 function faultOf(Machine, name, kind, declaration) {
   if (!NAME.test(name)) return `is not a valid method name: ${EXPECTED_NAME}`;
-  if (!isPlain(declaration)) return "is not a valid declaration: expected {} or { takes, gives, checksFirst }";
+  if (!isPlain(declaration)) return "is not a valid declaration: expected {} or { takes, gives }";
+  if ("checksFirst" in declaration) {
+    return "has `checksFirst`, but every refusal is now undone: delete it, or run `coracle sdk update`";
+  }
   const unknown = Object.keys(declaration).find((key) => !KEYS.includes(key));
   if (unknown) return `has \`${unknown}\`: expected only ${KEYS.join(", ")}. Declare arguments in \`takes\``;
   if (!["string", "undefined"].includes(typeof declaration.doc)) return "has a `doc` that is not a string";
@@ -122,7 +123,7 @@ const describeOutput = (declaration, where, classes) =>
  * @param {Classes} classes
  * @returns {Method}
  */
-function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where, classes) {
+function methodOf(Machine, name, kind, { takes, gives, doc }, where, classes) {
   const code = /** @type {Method["code"]} */ (Machine.prototype[name]);
   const type = typed(takes, `${where}.takes`, classes);
   if (type && !["shape", "class", "schema"].includes(type.kind)) {
@@ -144,7 +145,6 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
   return {
     name: wireName(name),
     kind,
-    checksFirst: checksFirst === true,
     code,
     read,
     writePlain: (args) => (surelyFits(args) ? JSON.stringify(args, sortedNames) : undefined),

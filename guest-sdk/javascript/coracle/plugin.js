@@ -7,6 +7,8 @@ import * as environment from "coracle:fsm/environment@0.1.0";
 // @ts-expect-error Only a host has it.
 import { write } from "coracle:fsm/log@0.1.0";
 // @ts-expect-error Only a host has it.
+import { enable } from "coracle:fsm/version5@0.1.0";
+// @ts-expect-error Only a host has it.
 import { exit } from "wasi:cli/exit@0.2.12";
 import { answerWriter } from "./answers.js";
 import { Misfit } from "./bare.js";
@@ -78,7 +80,10 @@ export function start(Machine, name, version, dispatcher) {
   };
 
   const plain = {
-    describe: () => ({ name: toBytes(name), version: toBytes(version) }),
+    describe() {
+      enable();
+      return { name: toBytes(name), version: toBytes(version) };
+    },
 
     init: guarded(() => {
       begin();

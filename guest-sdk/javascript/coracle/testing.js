@@ -104,7 +104,10 @@ export class Harness {
     }
     const startCalls = START_CALLS.filter((command) => this.#definition.method(partsOf(command)[0]));
     // After an upgrade, a node queues these behind the timers that are due or were dormant.
-    if (from) for (const command of startCalls) this.#timers.set(command, this.#time, this.#time);
+    for (const command of from ? startCalls : []) {
+      this.#timers.cancelEqual(command);
+      this.#timers.add(command, this.#time, this.#time);
+    }
     ends.set(this, {
       outbox: this.#outbox,
       unblock: (link) => this.#timers.unblock(link),
@@ -263,7 +266,7 @@ export class Harness {
    * @param {Firing} [timer]
    * @returns {Steps}
    */
-  *#run({ name, kind, checksFirst, read, code, answer }, given, caller, timer) {
+  *#run({ name, kind, read, code, answer }, given, caller, timer) {
     const hasEffects = kind !== "query" && this.#definition.hasMethods;
     if (kind !== "query") this.#index++;
     const undos = [checkpoint(this.state), this.#store.checkpoint()];
@@ -278,13 +281,17 @@ export class Harness {
       for (const effect of effects) {
         if ("send" in effect && this.#outbox.fullLinks.has(effect.send.link)) throw new QueueFull(effect.send.link);
       }
+      /** @param {string} command */
+      const cancel = (command) => this.#timers.cancelEqual(command, this.#definition.method(partsOf(command)[0]));
+      // A node repeats these methods after every upgrade, so their timers replace the equal pending timers.
+      if (name === "on_start" || name === "on_members") {
+        for (const effect of effects) if ("command" in effect) cancel(effect.command);
+      }
       for (const effect of effects) {
         if ("topic" in effect) this.#events.push({ topic: effect.topic, data: parseExact(effect.json) });
         else if ("send" in effect) this.#outbox.queue.push({ ...effect.send, number: ++this.#outbox.count });
-        else {
-          this.#timers.cancelEqual(effect.command, this.#definition.method(partsOf(effect.command)[0]));
-          if (effect.due !== undefined) this.#timers.set(effect.command, effect.due, this.#time, timer);
-        }
+        else if (effect.due === undefined) cancel(effect.command);
+        else this.#timers.add(effect.command, effect.due, this.#time, timer);
       }
       isKept = true;
       return result;
@@ -293,7 +300,6 @@ export class Harness {
       if (error instanceof Misfit) throw new BadCall(`${name}: ${error.reason}`);
       if (error instanceof Wait && this.#definition.hasMethods) error.message = `not yet: waiting for ${error.topic}`;
       else if (!(error instanceof Refusal)) throw new Trap(`${name} has a bug: ${error}`, { cause: error });
-      isKept = checksFirst && !(error instanceof QueueFull) && !this.#tables.mustUndo(error);
       // Refusals are created without a stack trace, but a test needs one to locate a failure.
       Error.captureStackTrace(error);
       throw error;

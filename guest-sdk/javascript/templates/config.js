@@ -11,7 +11,7 @@ const nextVersion = (last) => Math.max(last + 1, index() + Date.now() * 1000);
 /** A store of settings that clients can watch. Every change gets a higher version. */
 export default class Config {
   static commands = {
-    set: { takes: { key: String, value: String, "if_version?": Integer }, gives: Integer, checksFirst: true },
+    set: { takes: { key: String, value: String, "if_version?": Integer }, gives: Integer },
     remove: { takes: { key: String }, gives: Boolean },
   };
   static queries = {

@@ -8,9 +8,9 @@ const nextToken = (last: number) => Math.max(last + 1, index() + Date.now() * 10
 /** Locks with leases. Each new holder gets a larger token, to show to whatever the lock protects. */
 export default class Lock {
   static commands = {
-    acquire: { takes: { lock: String, owner: String, "seconds?": Number }, gives: Integer, checksFirst: true },
-    renew: { takes: { lock: String, token: Integer, "seconds?": Number }, checksFirst: true },
-    release: { takes: { lock: String, token: Integer }, checksFirst: true },
+    acquire: { takes: { lock: String, owner: String, "seconds?": Number }, gives: Integer },
+    renew: { takes: { lock: String, token: Integer, "seconds?": Number } },
+    release: { takes: { lock: String, token: Integer } },
   };
   static queries = { holder: { takes: { lock: String }, gives: nullable(Holder) } };
   static timers = { expire: { takes: { lock: String } } };
@@ -35,6 +35,7 @@ export default class Lock {
   /** Lets the lease end so many seconds from now. */
   renew({ lock, token, seconds = 30 }: Wanted<typeof Lock.commands.renew.takes>): void {
     if (this.held.get(lock)?.token !== token) throw new Refusal("the lease has ended");
+    cancel("expire", { lock });
     after(seconds, "expire", { lock });
   }
 

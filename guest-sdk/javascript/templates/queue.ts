@@ -13,8 +13,8 @@ const nextTicket = (last: number) => Math.max(last + 1, index() + Date.now() * 1
 export default class Queue {
   static commands = {
     push: { takes: { job: String }, gives: Integer },
-    take: { takes: { "seconds?": Number }, gives: Taken, checksFirst: true },
-    done: { takes: { ticket: Integer }, checksFirst: true },
+    take: { takes: { "seconds?": Number }, gives: Taken },
+    done: { takes: { ticket: Integer } },
     revive: { gives: Integer },
   };
   static queries = { stats: { gives: Stats }, dead_letters: { gives: [String] } };

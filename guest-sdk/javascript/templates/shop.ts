@@ -11,10 +11,10 @@ const SECONDS_TO_PAY = 900;
 /** A shop that keeps its stock and orders in tables. An order that is not paid in time releases its stock. */
 export default class Shop {
   static commands = {
-    restock: { takes: { item: String, count: Integer }, gives: Integer, checksFirst: true },
-    reserve: { takes: { customer: String, item: String, count: Integer, "seconds?": Number }, gives: Integer, checksFirst: true },
-    checkout: { takes: { id: Integer }, checksFirst: true },
-    pay: { takes: { id: Integer }, checksFirst: true },
+    restock: { takes: { item: String, count: Integer }, gives: Integer },
+    reserve: { takes: { customer: String, item: String, count: Integer, "seconds?": Number }, gives: Integer },
+    checkout: { takes: { id: Integer } },
+    pay: { takes: { id: Integer } },
   };
   static queries = {
     available: { takes: { item: String }, gives: Integer },

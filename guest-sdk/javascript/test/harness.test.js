@@ -123,7 +123,8 @@ test("async methods and timers give promises, and take turns", async () => {
   assert.deepEqual(await Promise.all([shop.slow(), other.slow(), shop.slow()]), [1, 1, 2]);
   assert.deepEqual(other.takeEvents(), [{ topic: "slow", data: 6 }]);
   await assert.rejects(shop.advance(5), (trap) => trap instanceof Trap && trap.cause.message === "late");
-  assert.deepEqual(shop.timers, [{ method: "later", arguments: {}, due: new Date(1005), dormant: true }]);
+  const later = { method: "later", arguments: {}, due: new Date(1005), dormant: true };
+  assert.deepEqual(shop.timers, [later, later]);
   assert.deepEqual([shop.state.ticks, shop.call("state")], [2, "open"]);
 });
 
@@ -134,7 +135,7 @@ test("a timer that sets itself for at once lets time pass", () => {
   assert.equal(shop.state.ticks, 301);
 });
 
-test("with one apply, a bug is undone and a refusal is not", () => {
+test("with one apply, a bug and a refusal are undone", () => {
   class Sum {
     static command = Integer;
     total = 0;
@@ -147,7 +148,7 @@ test("with one apply, a bug is undone and a refusal is not", () => {
   const sum = new Harness(Sum);
   assert.throws(() => sum.apply(1), Refusal);
   assert.throws(() => sum.apply(13), Trap);
-  assert.equal(sum.state.total, 1);
+  assert.equal(sum.state.total, 0);
 });
 
 test("a schema that is async is refused, and its method gets no empty argument", () => {

@@ -16,7 +16,7 @@ takeOver();
 const doing = (work) =>
   hosted(
     class {
-      static commands = { run: { takes: { "value?": Object } }, checked: { checksFirst: true } };
+      static commands = { run: { takes: { "value?": Object } }, checked: {} };
       static queries = { look: {} };
       static timers = { ring: { takes: { "...": Object } }, count: { takes: { n: Integer } } };
       run({ value }) {
@@ -59,13 +59,13 @@ test("half a surrogate pair passes through calls, events, timers, topics and ref
   const half = '"a\\ud83d"';
   const { apply } = doing((value) => (emit(value, value), cancel("ring", { value }), value));
   assert.deepEqual(apply(`run {"value":${half}}`), [[0, half, ["emit", "a\ufffd", half], ["cancel", `ring {"value":${half}}`]]]);
-  assert.deepEqual(doing(thrown(new Refusal("\ud83d"))).apply("checked", "checked"), [[1, "\ufffd"], [1, "\ufffd"]]);
+  assert.deepEqual(doing(thrown(new Refusal("\ud83d"))).apply("run"), [[129, "\ufffd"]]);
 });
 
-test("a refusal or a wait ends the frame, unless the method checks first", () => {
-  const refusing = doing(thrown(new Refusal("n\u00f6"))).apply("checked", "run", "run");
-  assert.deepEqual(refusing, [[1, "n\u00f6"], [129, "n\u00f6"]]);
-  assert.deepEqual(doing(thrown(new Wait("a"))).apply("checked", "run", "run"), [[2, "a"], [130, "a"]]);
+test("a refusal or a wait ends the frame", () => {
+  const refusing = doing(thrown(new Refusal("n\u00f6"))).apply("run", "run");
+  assert.deepEqual(refusing, [[129, "n\u00f6"]]);
+  assert.deepEqual(doing(thrown(new Wait("a"))).apply("run", "run"), [[130, "a"]]);
   assert.deepEqual(doing(() => Eventual.resolve().then(thrown(new Refusal("late")))).apply("run"), [[129, "late"]]);
   assert.throws(() => doing(thrown(new Error("bug"))).apply("run"), /bug/);
 });
@@ -154,7 +154,7 @@ test("the schema has the declared types, and calls are held to them", () => {
   }
   class Shop {
     static commands = {
-      order: { takes: { size: oneOf("s", "m"), "at?": tuple(Date, nullable(Integer)), note: Object }, gives: Node, checksFirst: true },
+      order: { takes: { size: oneOf("s", "m"), "at?": tuple(Date, nullable(Integer)), note: Object }, gives: Node },
       clear: { doc: "Clears." },
     };
     static queries = { all: { takes: { "...": String } } };
@@ -175,7 +175,7 @@ test("the schema has the declared types, and calls are held to them", () => {
   assert.deepEqual(faults, []);
   assert.deepEqual(schema, {
     methods: [
-      { name: "order", kind: "command", doc: "Orders.", params, result, checks_first: true },
+      { name: "order", kind: "command", doc: "Orders.", params, result },
       { name: "clear", kind: "command", doc: "Clears.", params: [], result: { type: "null" } },
       { name: "all", kind: "query", result: {} },
     ],

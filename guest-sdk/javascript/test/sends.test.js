@@ -8,7 +8,7 @@ import { hosted } from "./wire.js";
 
 class Bank {
   static commands = {
-    transfer: { takes: { id: String, amount: Integer }, checksFirst: true },
+    transfer: { takes: { id: String, amount: Integer } },
     deposit: { takes: { id: String, amount: Integer } },
     post: { takes: { given: Object } },
     forged: { takes: { answer: Answer } },
@@ -91,10 +91,10 @@ test("a full queue undoes commands and holds timers", () => {
 
 test("the bytes are those of the contract, whatever was sent before", () => {
   const { apply } = hosted(Bank);
-  assert.deepEqual(apply("echo", 'transfer {"id":"é","amount":11}', 'transfer {"id":"é","amount":1}'), [
+  assert.deepEqual(apply("echo", 'transfer {"id":"é","amount":1}', 'transfer {"id":"é","amount":11}'), [
     [0, "null", ["send", "savings", "echo {}"]],
-    [1, "not enough money"],
     [0, "null", ["send", "savings", 'deposit {"amount":1,"id":"é"}', 1, 'refund {"amount":1}']],
+    [129, "not enough money"],
   ]);
   for (const json of ['{"a":1,"b":"x"}', '{"A":[0.5],"b":null}', '{"10":1,"9":2}', "{}", `{"a":"${"x".repeat(200)}"}`]) {
     const args = Object.fromEntries(Object.entries(JSON.parse(json)).reverse());

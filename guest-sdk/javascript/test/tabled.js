@@ -8,7 +8,7 @@ const works = [];
 
 function machineOf(fields, statics) {
   class Machine {
-    static commands = { change: { checksFirst: true } };
+    static commands = { change: {} };
     static queries = { look: {} };
 
     constructor() {

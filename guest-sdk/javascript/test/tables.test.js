@@ -85,15 +85,13 @@ test("unique values can be swapped, and leave no entries behind", () => {
   assert.deepEqual(outcomes.slice(2), [[0, "[true,3,2,1,3]"], [129, 't.name must be unique, and two rows have "a"']]);
 });
 
-test("a refusal in a batch forgets its rows, and asks for the undo behind a write", () => {
+test("a refusal in a batch asks for the undo", () => {
   const outcomes = wired(users, new MemoryStore()).batch(
     ({ t }) => void t.set(1, { age: 1 }),
     ({ t }) => refuse(t.get(1).age++),
-    ({ t }) => t.get(1).age,
-    ({ t }) => refuse(t.delete(1)),
     () => "not reached",
   );
-  assert.deepEqual(outcomes, [[0, "null"], [1, "no"], [0, "1"], [129, "no"]]);
+  assert.deepEqual(outcomes, [[0, "null"], [129, "no"]]);
 });
 
 test("tuples and indexes of several fields have prefixes and pages", () => {

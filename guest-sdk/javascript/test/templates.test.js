@@ -26,11 +26,12 @@ for (const name of ["queue", "lock", "config"]) {
 
     const linesOf = ([[status, text, ...effects]]) => {
       for (const [kind, first, second] of effects) {
+        if (kind === "set") assert.ok(!timers.has(second), `${second} is pending twice`);
         if (kind === "set") timers.set(second, first - NOW + passed);
         if (kind === "cancel") timers.delete(first);
       }
       const events = effects.filter(([kind]) => kind === "emit").map(([, topic, data]) => `~ ${topic} ${data}`);
-      return [`${"=!?"[status]} ${text}`, ...events];
+      return [`${"=!?"[status % 128]} ${text}`, ...events];
     };
     const steps = {
       apply: (command) => linesOf(apply(command)),

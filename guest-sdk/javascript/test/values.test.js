@@ -52,13 +52,13 @@ test("a timer is named by the declared types", () => {
   assert.deepEqual(harness.timers, []);
 });
 
-test("a timer of an earlier SDK is moved and cancelled", () => {
+test("a timer of an earlier SDK is cancelled, but not replaced", () => {
   const { harness, act } = started();
   const args = { ids: new Set([10, 2]) };
-  for (const [action, left] of [[() => cancel("ring", args), 0], [() => after(9, "ring", args), 1]]) {
+  for (const [action, left] of [[() => cancel("ring", args), 0], [() => after(9, "ring", args), 2]]) {
     act(() => {
       const command = 'ring {"ids":[10,2]}';
-      running.reply.push(`\x01${number(1)}${number(0)}`, number(command.length), command);
+      running.reply.push(`\x04${number(1)}${number(0)}`, number(command.length), command);
       running.effects++;
     });
     assert.equal(harness.timers.length, 1);

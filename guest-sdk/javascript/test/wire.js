@@ -17,9 +17,10 @@ function outcomes(reply, encoding) {
   const take = (length) => Buffer.from(reply).subarray(at, (at += length));
   const text = () => take(take(4).readUInt32LE()).toString(encoding);
   const list = (read) => Array.from({ length: take(4).readUInt32LE() }, read);
-  const effects = [() => ["emit", text(), text()], () => ["set", take(8).readBigUInt64LE(), text()], () => ["cancel", text()]];
+  const effects = [() => ["emit", text(), text()], undefined, () => ["cancel", text()]];
   const callback = ([when]) => (when ? [when, text()] : []);
   effects.push(() => ["send", text(), text(), ...callback(take(1))]);
+  effects.push(() => ["set", take(8).readBigUInt64LE(), text()]);
   const all = list(() => {
     const [status] = take(1);
     return [status, text(), ...(status === 0 ? list(() => effects[take(1)[0]]()) : [])];

@@ -22,8 +22,8 @@ leave in the same way.
 The fields of the class are the state. Snapshots hold nothing else: what is in other variables gets lost. What is
 saved comes back equal, and no `__init__` runs again for it. `register` adds a class of somebody else's to the types that work.
 
-`Refused` refuses a command. Any other exception is taken for a bug: its traceback goes to the log of the node, and what the
-command has changed is undone.
+`Refused` refuses a command. Any other exception is taken for a bug, and its traceback goes to the log of the node. In
+both cases, what the command has changed is undone.
 
 In place of `apply` and `query` a machine may have named methods, marked `@command` and `@query`. Those can `emit` events,
 set timers with `after` and `at`, `cancel` them, and have a client `Wait` for an event. A field of such a machine may be a

@@ -10,7 +10,7 @@ from . import host
 from .host import running
 from .messages import result_json
 from .methods import HEAD, LENGTH, Wait
-from .plugin import Plugin, Refused, TableRefused, refusal_for_host, refusing, text_of
+from .plugin import Plugin, Refused, refusal_for_host, refusing, text_of
 from .schema import CONVERT, schema_of
 from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
 from .typecheck import check_output
@@ -64,7 +64,7 @@ class Dispatcher(Plugin):
     def outcomes(self, frame: bytes, effects: list[bytes]) -> bytes:
         state, methods = self.state, self.timers if running.due else self.commands
         end, count, parts = 4, 0, [b""]
-        database, must_undo = self.database, False
+        database = self.database
         while end < len(frame):
             start = end + 4
             end = start + int.from_bytes(frame[end:start], "little")
@@ -85,7 +85,7 @@ class Dispatcher(Plugin):
             except BadCall as wrong:
                 status, answer = BAD_CALL, text_of(wrong)
             except Refused as refusal:
-                status, answer, must_undo = REFUSED, text_of(refusal), isinstance(refusal, TableRefused)
+                status, answer = REFUSED, text_of(refusal)
             except Wait as wait:
                 status, answer = NOT_YET, topic_of(wait.topic)
             else:
@@ -93,9 +93,7 @@ class Dispatcher(Plugin):
                 effects.clear()
                 continue
             effects.clear()
-            if status != BAD_CALL and (
-                must_undo or not methods[name].checks_first or database and database.has_written
-            ):
+            if status != BAD_CALL:
                 parts += HEAD(status + UNDO, len(answer)), answer
                 break
             parts += HEAD(status, len(answer)), answer

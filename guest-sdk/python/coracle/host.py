@@ -14,6 +14,7 @@ callers: Any = None
 methods: Any = None
 store: Any = None
 rows: Any = None
+version5: Any = None
 try:
     from wit_world.imports import environment, log  # type: ignore
     from wit_world.imports import caller as callers  # type: ignore
@@ -31,6 +32,8 @@ try:
     from wit_world.imports import rows  # type: ignore  # noqa: F401
 except ImportError:
     pass  # The same, or a build by an older `coracle`.
+if environment:
+    from wit_world.imports import version5  # type: ignore  # noqa: F401
 
 
 class Running:

@@ -16,7 +16,7 @@ from .times import EPOCH, MICROSECOND
 F = TypeVar("F", bound=Callable[..., Any])
 P = ParamSpec("P")
 
-EMIT, SET, CANCEL = range(3)
+EMIT, CANCEL, ADD = 0, 2, 4
 HEAD = Struct("<BI").pack
 TIMED_HEAD = Struct("<BQI").pack
 LENGTH = Struct("<I").pack
@@ -36,14 +36,15 @@ class Wait(Exception):
 @overload
 def command(method: F, /) -> F: ...
 @overload
-def command(*, checks_first: bool = False) -> Callable[[F], F]: ...
-def command(method: Any = None, /, *, checks_first: bool = False) -> Any:
-    """Marks a method that clients and timers can call, and that may change the state.
-
-    `checks_first` promises that the method changes nothing before it raises `Refused` or `Wait`. The host then skips
-    the undo, which makes refusals cheaper.
-    """
-    mark = partial(marked, Mark(COMMAND, checks_first))
+def command() -> Callable[[F], F]: ...
+def command(method: Any = None, /, **options: object) -> Any:
+    """Marks a method that clients and timers can call, and that may change the state."""
+    if options:
+        raise TypeError(
+            f"`@command` has no option `{min(options)}`, and every refusal is undone: delete the option, or run "
+            "`coracle sdk update`"
+        )
+    mark = partial(marked, Mark(COMMAND))
     return mark if method is None else mark(method)
 
 
@@ -77,7 +78,10 @@ def emit(topic: str, data: Any = None) -> None:
 
 
 def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
-    """Sets a timer that calls a method after `delay` seconds. Replaces a timer with the same method and arguments."""
+    """Adds a timer that calls a method after `delay` seconds, even if an equal timer is pending.
+
+    To reschedule a timer, `cancel` it first.
+    """
     if running.effects is None:
         return outside_of_commands("after")
     time = host.environment.time() + nanoseconds(delay)
@@ -85,7 +89,7 @@ def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.arg
 
 
 def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
-    """Sets a timer as `after` does, but for an absolute time: a `datetime`, or seconds since the Unix epoch."""
+    """Adds a timer as `after` does, but for an absolute time: a `datetime`, or seconds since the Unix epoch."""
     if running.effects is None:
         return outside_of_commands("at")
     since = time.astimezone(UTC) - EPOCH if isinstance(time, datetime) else time
@@ -95,7 +99,7 @@ def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **
 
 
 def cancel(method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
-    """Removes the timer that was set with this method and these arguments, if there is one."""
+    """Removes all timers that were set with this method and these arguments."""
     if running.effects is None:
         return outside_of_commands("cancel")
     running.effects += timer_effects(None, method, args, kwargs)
@@ -127,7 +131,7 @@ def nanoseconds(length: float | timedelta) -> int:
 
 
 def setting(time: int, call: bytes) -> bytes:
-    return TIMED_HEAD(SET, min(time, LAST), len(call)) + call
+    return TIMED_HEAD(ADD, min(time, LAST), len(call)) + call
 
 
 def check_unit(time: float) -> None:
@@ -153,6 +157,4 @@ def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwarg
         names = found.timer_names(found.bind(args, kwargs), to_cancel=time is None)
     finally:
         running.writing = ""
-    effects = [] if time is None else [setting(time, names.pop(0))]
-    # The other names come first, because a host that compares values would cancel the new timer too.
-    return [HEAD(CANCEL, len(name)) + name for name in names] + effects
+    return [HEAD(CANCEL, len(name)) + name for name in names] if time is None else [setting(time, names[0])]

@@ -36,7 +36,7 @@ class Refused(Exception):
 
 
 class TableRefused(Refused):
-    """A table refuses. That may come behind a change, also in a method that checks first."""
+    """A table refuses."""
 
 
 def text_of(error: Exception) -> bytes:
@@ -82,6 +82,7 @@ class Plugin:
         self.on_query = handler(cls.query, question)
 
     def describe(self) -> Any:
+        host.version5.enable()
         version = getattr(sys.modules[self.cls.__module__], "__version__", "0.1.0")
         return Description(self.cls.__name__.lower().encode(), version.encode())
 

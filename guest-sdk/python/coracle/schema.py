@@ -63,8 +63,6 @@ def described(methods: Methods, parts: int) -> Json:
         entry: Json = {"name": method.name, "kind": method.kind, "params": params, "result": given.of(method.result)}
         if method.function.__doc__:
             entry["doc"] = inspect.cleandoc(method.function.__doc__)
-        if method.checks_first:
-            entry["checks_first"] = True
         entries.append(entry)
     events = [{"topic": topic, "type": given.of(form)} for topic, form in methods.events.items()]
     return {"methods": entries, "events": events, "timers_by_value": True}

@@ -42,7 +42,6 @@ CONTROL = re.compile(rb"[\0-\x1f\x7f]")
 
 class Mark(NamedTuple):
     kind: str
-    checks_first: bool = False
 
 
 class BadCall(Exception):
@@ -56,7 +55,7 @@ class Method:
         self.name = name
         self.function: Callable[..., Any] = function
         mark: Mark = getattr(function, MARK, Mark(TIMER))
-        self.kind, self.checks_first = mark
+        self.kind = mark.kind
         self.parameters: dict[str, Form] = {}
         self.required: list[str] = []
         self.positional: list[str] = []

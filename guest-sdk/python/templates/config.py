@@ -23,7 +23,7 @@ class Config:
     values: dict[str, Entry] = field(default_factory=dict)
     version: int = 0
 
-    @command(checks_first=True)
+    @command
     def set(self, key: str, value: str, if_version: int | None = None) -> int:
         """Sets a key, and returns its new version. A missing key has version 0."""
         # The key becomes part of a topic.

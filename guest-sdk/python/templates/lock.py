@@ -20,7 +20,7 @@ class Lock:
     held: dict[str, Holder] = {}
     tokens: int = 0
 
-    @command(checks_first=True)
+    @command
     def acquire(self, lock: str, owner: str, seconds: float = 30) -> int:
         """Gives a token, larger than any before, to show to whatever the lock protects."""
         # The name becomes part of a topic.
@@ -33,12 +33,13 @@ class Lock:
         after(seconds, self.expire, lock)
         return self.tokens
 
-    @command(checks_first=True)
+    @command
     def renew(self, lock: str, token: int, seconds: float = 30) -> None:
         self.check(lock, token)
+        cancel(self.expire, lock)
         after(seconds, self.expire, lock)
 
-    @command(checks_first=True)
+    @command
     def release(self, lock: str, token: int) -> None:
         self.check(lock, token)
         cancel(self.expire, lock)

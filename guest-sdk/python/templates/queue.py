@@ -48,7 +48,7 @@ class Queue:
         emit("ready", job)
         return len(self.ready)
 
-    @command(checks_first=True)
+    @command
     def take(self, seconds: float = 30) -> Taken:
         """Gives out the oldest job for so many seconds."""
         if not self.ready:
@@ -59,7 +59,7 @@ class Queue:
         after(seconds, self.expire, self.tickets)
         return Taken(job.job, self.tickets, job.tries)
 
-    @command(checks_first=True)
+    @command
     def done(self, ticket: int) -> None:
         """Finishes a job."""
         if ticket not in self.taken:

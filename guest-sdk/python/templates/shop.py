@@ -46,7 +46,7 @@ class Shop:
     last: int = 0
     charging: list[int] = field(default_factory=list)
 
-    @command(checks_first=True)
+    @command
     def restock(self, item: str, count: int) -> int:
         if count <= 0:
             raise Refused("count must be positive")
@@ -54,7 +54,7 @@ class Shop:
         stock.count += count
         return stock.count
 
-    @command(checks_first=True)
+    @command
     def reserve(self, customer: str, item: str, count: int, seconds: float = SECONDS_TO_PAY) -> int:
         """Creates an order and returns its id. The order expires unless it is paid in time."""
         if count <= 0:
@@ -76,7 +76,7 @@ class Shop:
         return order
 
     # This needs a hook: `coracle dev --hook billing`, or `coracle fsm link shop billing --url URL --secret-file FILE`.
-    @command(checks_first=True)
+    @command
     def checkout(self, id: int) -> None:
         """Requests payment for an order. The order does not expire while the answer is pending."""
         order = self.unpaid(id)
@@ -102,7 +102,7 @@ class Shop:
             # The customer may have been charged. An operator must check, and call `pay` if so.
             emit("unsettled", id)
 
-    @command(checks_first=True)
+    @command
     def pay(self, id: int) -> None:
         self.unpaid(id).paid = True
         self.charging = [each for each in self.charging if each != id]

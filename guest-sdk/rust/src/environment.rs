@@ -109,6 +109,13 @@ impl Environment {
         self
     }
 
+    /// Returns a copy that gives a repeated call the same inputs.
+    pub(crate) fn fork(&self) -> Self {
+        let copy = self.0.clone();
+        copy.lines.take();
+        Self(copy)
+    }
+
     pub(crate) fn set_caller(&mut self, caller: Option<&str>) {
         self.0.caller = caller.map(str::to_owned);
     }
@@ -178,7 +185,7 @@ mod world {
 
     use super::Level;
 
-    #[derive(Debug, Default)]
+    #[derive(Debug, Clone, Default)]
     pub(super) struct World {
         pub(super) time: u64,
         pub(super) index: u64,

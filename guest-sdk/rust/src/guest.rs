@@ -35,8 +35,9 @@ pub mod bindings {
 /// Holds the component's machine. Empty until `init` or `restore` succeeds.
 pub type Slot<M> = RefCell<Option<M>>;
 
-/// Returns the plugin's name and version.
+/// Asks the host to undo refusals, and returns the plugin's name and version.
 pub fn describe<M: StateMachine>() -> Description {
+    bindings::coracle::fsm::version5::enable();
     Description {
         name: M::NAME.into(),
         version: M::VERSION.into(),

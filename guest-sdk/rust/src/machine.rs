@@ -41,7 +41,7 @@ pub trait StateMachine: Sized + 'static {
     /// Applies a command.
     ///
     /// # Errors
-    /// An error refuses the command. Nothing is rolled back, so the implementation must leave the state unchanged.
+    /// An error refuses the command. The host then undoes the command's changes to the state.
     fn apply(
         &mut self,
         environment: &Environment,

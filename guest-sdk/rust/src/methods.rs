@@ -79,8 +79,6 @@ pub struct Signature {
     pub name: &'static str,
     /// Whether the method is a command, a query or a timer method.
     pub kind: Kind,
-    /// Whether the method promises to change nothing before it refuses or waits.
-    pub checks_first: bool,
     /// The lines of the method's doc comment.
     pub doc: &'static [&'static str],
     /// The parameters, in declaration order.

@@ -26,7 +26,7 @@ pub const MAX_VALUE_BYTES: usize = 1 << 20;
 pub(crate) const MAX_SCAN_BYTES: usize = 1 << 20;
 
 thread_local! {
-    /// Whether the current command has written to a table, in which case a refusal requires a rollback.
+    /// Whether a table was written to, which the migration of a row must not do.
     pub(crate) static HAS_WRITTEN: Cell<bool> = const { Cell::new(false) };
 }
 

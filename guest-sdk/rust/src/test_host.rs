@@ -11,11 +11,17 @@ pub type Outcome = Result<Vec<u8>, Vec<u8>>;
 const TICK: u64 = 1_000_000;
 
 /// Runs a `StateMachine` in a unit test, with a simulated environment.
+///
+/// As on a node, a refused command is undone: the machine is created again, and repeats the successful commands.
 #[derive(Debug)]
 pub struct TestHost<M> {
     machine: M,
     environment: Environment,
     entries: u64,
+    /// The environment in which the machine was created, and the snapshot if it was restored.
+    origin: (Environment, Option<Vec<u8>>),
+    /// The successful commands, each with the environment in which it began.
+    history: Vec<(Environment, Vec<u8>)>,
 }
 
 impl<M: StateMachine> TestHost<M> {
@@ -32,12 +38,7 @@ impl<M: StateMachine> TestHost<M> {
     /// # Errors
     /// Fails if `init` fails.
     pub fn with(environment: Environment) -> Result<Self, Error> {
-        let machine = M::init(&environment)?;
-        Ok(Self {
-            machine,
-            environment,
-            entries: 0,
-        })
+        Self::start(environment, None)
     }
 
     /// Creates a state machine with `restore`, without settings.
@@ -52,13 +53,17 @@ impl<M: StateMachine> TestHost<M> {
     ///
     /// # Errors
     /// Fails if `restore` fails or leaves bytes unread.
-    pub fn restore_with(environment: Environment, mut snapshot: &[u8]) -> Result<Self, Error> {
-        let machine = M::restore(&environment, &mut snapshot)?;
-        state::end(&mut snapshot)?;
+    pub fn restore_with(environment: Environment, snapshot: &[u8]) -> Result<Self, Error> {
+        Self::start(environment, Some(snapshot))
+    }
+
+    fn start(environment: Environment, snapshot: Option<&[u8]>) -> Result<Self, Error> {
         Ok(Self {
-            machine,
+            origin: (environment.fork(), snapshot.map(<[u8]>::to_vec)),
+            machine: create(&environment, snapshot)?,
             environment,
             entries: 0,
+            history: Vec::new(),
         })
     }
 
@@ -79,9 +84,31 @@ impl<M: StateMachine> TestHost<M> {
     pub fn apply_group(&mut self, commands: &[impl AsRef<[u8]>]) -> Vec<Outcome> {
         self.entries += 1;
         self.environment.enter(self.entries * TICK, self.entries);
-        let outcomes = apply_frame(&mut self.machine, &self.environment, &frame(commands))
-            .expect("the frame was just built");
-        unpack(&outcomes)
+        let all = commands.iter();
+        all.map(|command| self.run(command.as_ref())).collect()
+    }
+
+    fn run(&mut self, command: &[u8]) -> Outcome {
+        let before = self.environment.fork();
+        let outcome = apply_one(&mut self.machine, &self.environment, command);
+        match outcome {
+            Ok(_) => self.history.push((before, command.to_vec())),
+            Err(_) => self.undo(),
+        }
+        outcome
+    }
+
+    fn undo(&mut self) {
+        let (environment, snapshot) = &self.origin;
+        let created = create(&environment.fork(), snapshot.as_deref());
+        self.machine = expect(created, "undoing a refusal");
+        for (environment, command) in &self.history {
+            let repeated = apply_one(&mut self.machine, &environment.fork(), command);
+            assert!(
+                repeated.is_ok(),
+                "a repeated command was refused: the machine is not deterministic"
+            );
+        }
     }
 
     /// Runs a query.
@@ -116,6 +143,23 @@ impl<M: StateMachine> TestHost<M> {
     pub fn environment(&self) -> &Environment {
         &self.environment
     }
+}
+
+fn create<M: StateMachine>(environment: &Environment, snapshot: Option<&[u8]>) -> Result<M, Error> {
+    let Some(mut snapshot) = snapshot else {
+        return M::init(environment);
+    };
+    let machine = M::restore(environment, &mut snapshot)?;
+    state::end(&mut snapshot).map(|()| machine)
+}
+
+fn apply_one<M: StateMachine>(
+    machine: &mut M,
+    environment: &Environment,
+    command: &[u8],
+) -> Outcome {
+    let outcomes = apply_frame(machine, environment, &frame(&[command]));
+    unpack(&outcomes.expect("the frame was just built")).remove(0)
 }
 
 /// Checks that a restored machine behaves like the original. Applies `before`, restores a second machine from a

@@ -378,14 +378,15 @@ impl<M: Machine> Harness<M> {
         // End the transaction. After a rollback, none of the command's changes are left to commit.
         self.store.keep();
         let mut outcome = outcome?;
-        for effect in outcome.effects.drain(..) {
+        let replaced = outcome.replaced_timers(command);
+        for effect in replaced.into_iter().chain(outcome.effects.drain(..)) {
             for equal in equal_timers(&(M::EXPORTS.signatures)(), &effect, self.timers.commands()) {
                 self.timers.cancel(&equal);
             }
             match effect {
                 Effect::Emit { topic, data } => self.events.push((topic, parsed(&data))),
-                Effect::Set { due, command } => {
-                    self.timers.set(command, due, self.world.time, timer);
+                Effect::Add { due, command } => {
+                    self.timers.add(command, due, self.world.time, timer);
                 }
                 Effect::Cancel { command } => self.timers.cancel(&command),
                 Effect::Send {

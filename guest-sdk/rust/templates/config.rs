@@ -26,7 +26,7 @@ methods! {
 
     impl Config {
         /// Sets a key and returns its version. If given, `if_version` must match the current version (0 if absent).
-        #[command(checks_first)]
+        #[command]
         fn set(&mut self, key: String, value: String, if_version: Option<u64>, context: &Context) -> Result<u64, Refusal> {
             // The key becomes part of a topic.
             if key.len() > 200 || key.contains(|c: char| c.is_ascii_control()) {

@@ -27,7 +27,6 @@ machine! {
             if amount == 0 {
                 return Err("an amount is more than nothing".into());
             }
-            // Validate before changing the state, because `machine!` does not roll back a refused command.
             let paid = payee.as_ref().map_or(0, |payee| self.balance(payee));
             paid.checked_add(amount).ok_or("that is too much money")?;
             if let Some(payer) = payer {

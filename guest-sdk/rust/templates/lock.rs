@@ -24,7 +24,7 @@ methods! {
 
     impl Locks {
         /// Acquires a lock for `seconds`, waiting until it is free. Returns the fencing token.
-        #[command(checks_first)]
+        #[command]
         fn acquire(&mut self, lock: String, owner: String, seconds: f64 = 30.0, context: &Context) -> Result<u64, Refusal> {
             // The name becomes part of a topic.
             if lock.len() > 200 || lock.contains(|c: char| c.is_ascii_control()) {
@@ -40,15 +40,16 @@ methods! {
         }
 
         /// Renews the lease so that it expires `seconds` from now.
-        #[command(checks_first)]
+        #[command]
         fn renew(&mut self, lock: String, token: u64, seconds: f64 = 30.0, context: &Context) -> Result<(), Refusal> {
             self.check(&lock, token)?;
+            context.cancel("expire", [&lock]);
             context.after(seconds, "expire", [lock]);
             Ok(())
         }
 
         /// Releases a lock.
-        #[command(checks_first)]
+        #[command]
         fn release(&mut self, lock: String, token: u64, context: &Context) -> Result<(), Refusal> {
             self.check(&lock, token)?;
             context.cancel("expire", [&lock]);

@@ -51,7 +51,7 @@ methods! {
         }
 
         /// Leases the oldest job for `seconds`, or waits for a job.
-        #[command(checks_first)]
+        #[command]
         fn take(&mut self, seconds: f64 = 30.0, context: &Context) -> Result<Taken, Refusal> {
             let Job { job, tries } = self.ready.pop_front().ok_or(Wait("ready"))?;
             self.tickets = next(self.tickets, context);
@@ -62,7 +62,7 @@ methods! {
         }
 
         /// Completes a job. The ticket prevents a late worker from completing another worker's attempt.
-        #[command(checks_first)]
+        #[command]
         fn done(&mut self, ticket: u64, context: &Context) -> Result<(), Refusal> {
             let taken = self.taken.remove(&ticket).ok_or("too late: the ticket has expired")?;
             context.cancel("expire", [ticket]);

@@ -44,7 +44,7 @@ methods! {
 
     impl Shop {
         /// Adds to the stock of an item and returns the new quantity.
-        #[command(checks_first)]
+        #[command]
         fn restock(&mut self, item: String, count: i64) -> Result<i64, Refusal> {
             if count <= 0 {
                 return Err("count must be positive".into());
@@ -55,7 +55,7 @@ methods! {
         }
 
         /// Reserves stock for `seconds` and returns the order id.
-        #[command(checks_first)]
+        #[command]
         fn reserve(&mut self, customer: String, item: String, count: i64, seconds: f64 = HOLD_SECONDS, context: &Context) -> Result<i64, Refusal> {
             if count <= 0 {
                 return Err("count must be positive".into());
@@ -70,7 +70,7 @@ methods! {
         }
 
         /// Marks an order as paid.
-        #[command(checks_first)]
+        #[command]
         fn pay(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
             let order = self.orders.get_mut(&id).ok_or("no such order")?;
             if order.paid {
@@ -84,7 +84,7 @@ methods! {
         }
 
         /// Charges for an order through the `billing` webhook. The order does not expire while the charge is pending.
-        #[command(checks_first)]
+        #[command]
         fn checkout(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
             let order = self.orders.get(&id).ok_or("no such order")?;
             if order.paid {

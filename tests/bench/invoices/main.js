@@ -43,11 +43,10 @@ const MILLISECONDS_PER_DAY = 86_400_000;
 export default class Invoices {
   static stateClasses = { Decimal: { class: Decimal, save: String, load: Decimal.parse } };
   static commands = {
-    restock: { takes: { item: String, count: Integer }, gives: Integer, checksFirst: true },
+    restock: { takes: { item: String, count: Integer }, gives: Integer },
     reserve: {
       takes: { customer: String, item: String, count: Integer, "seconds?": Number },
       gives: Integer,
-      checksFirst: true,
     },
   };
   static queries = {

@@ -55,7 +55,7 @@ class Invoices:
     invoices: Table[int, Invoice] = table(indexes=["customer"])
     last: int = 0
 
-    @command(checks_first=True)
+    @command
     def restock(self, item: str, count: int) -> int:
         if count <= 0:
             raise Refused("count must be positive")
@@ -63,7 +63,7 @@ class Invoices:
         stock.count += count
         return stock.count
 
-    @command(checks_first=True)
+    @command
     def reserve(self, customer: str, item: str, count: int, seconds: float = SECONDS_TO_PAY) -> int:
         if count <= 0:
             raise Refused("count must be positive")

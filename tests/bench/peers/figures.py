@@ -114,15 +114,6 @@ def undone(mib: int, run: Run) -> Rounds:
             yield [(rate, None)]
 
 
-def checks_first(run: Run) -> Rounds:
-    count = run.scaled(200_000)
-    with run.ours() as cluster:
-        cluster.add("bench", "probe")
-        refused = partial(batch, cluster, "bench", ["refuse_first {}"] * count, refused=True)
-        # The command that does the least.
-        yield from run.in_turns(refused, partial(batch, cluster, "bench", ['grow {"mib":0}'] * count))
-
-
 def freezes(run: Run) -> Rounds:
     keys = list(range(run.scaled(1_000_000)))
     random.shuffle(keys)
@@ -236,7 +227,6 @@ ROWS = {
     "method": Row(method, ["commands/s of a method with one event; plain `apply`"]),
     "undone-small": Row(partial(undone, 1), ["undone refusals/s, state of 1 MiB"]),
     "undone-large": Row(partial(undone, 153), ["undone refusals/s, state of 160 MB"]),
-    "checks-first": Row(checks_first, ["refusals/s of a method that checks first; successes"]),
     "freezes": Row(
         freezes,
         [

@@ -15,6 +15,8 @@
 //!   named call fail.
 //! - `version=TEXT` adds a prefix to the results of `get`.
 //! - `caller=ask` requests one command per call, together with its caller.
+//! - `undo` makes the host undo refusals of a machine without methods. A refused command then spoils the key that it
+//!   names.
 //! - `memory_mib=NUMBER` sets the reported memory use.
 //! - `methods` enables methods, timers and events (`kv/methods.rs`).
 //! - `rows` adds tables (`kv/rows.rs`), `messages` adds messages (`kv/messages.rs`), and `declared` adds declared
@@ -325,6 +327,10 @@ impl Machine for NativeKv {
                 replies.push(Reply::Ok(Bytes::new()));
             }
             let reply = self.command(environment, text, alone)?;
+            if self.undoes_refusals() && matches!(reply, Reply::Refused(_)) {
+                let key = text.split(' ').nth(1).unwrap_or_default();
+                self.map.insert(key.into(), "spoiled".into());
+            }
             if matches!(&reply, Reply::Ok(bytes) if bytes.len() as u64 > self.limits.reply_bytes) {
                 return Err(self.fail(FailureClass::BadResult));
             }
@@ -461,6 +467,10 @@ impl Machine for NativeKv {
 
     fn set_limits(&mut self, limits: &Limits) {
         self.limits = *limits;
+    }
+
+    fn undoes_refusals(&self) -> bool {
+        self.schema.is_none() && self.settings.contains_key("undo")
     }
 
     fn asks_caller(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Runs an fsm without a node, for tests that apply millions of commands.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fs;
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(crate) struct Bare<'p> {
     spec: MachineSpec,
     instance: Instance,
     index: u64,
-    timers: HashSet<Vec<u8>>,
+    timers: HashMap<Vec<u8>, u64>,
     timer_bytes: u64,
 }
 
@@ -50,7 +50,7 @@ impl<'p> Bare<'p> {
             spec,
             instance: started.unwrap_or_else(|fault| panic!("it does not start: {fault}")),
             index: 0,
-            timers: HashSet::new(),
+            timers: HashMap::new(),
             timer_bytes: 0,
         }
     }
@@ -101,11 +101,12 @@ impl<'p> Bare<'p> {
             for effect in &it.effects {
                 let bytes = effect.size() as u64 + TIMER_OVERHEAD;
                 match effect {
-                    Effect::Set { command, .. } if self.timers.insert(command.to_vec()) => {
+                    Effect::Add { command, .. } => {
+                        *self.timers.entry(command.to_vec()).or_default() += 1;
                         self.timer_bytes += bytes;
                     }
-                    Effect::Cancel { command } if self.timers.remove(&command[..]) => {
-                        self.timer_bytes -= bytes;
+                    Effect::Cancel { command } => {
+                        self.timer_bytes -= bytes * self.timers.remove(&command[..]).unwrap_or(0);
                     }
                     _ => {}
                 }

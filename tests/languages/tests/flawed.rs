@@ -46,6 +46,12 @@ fn every_flaw_is_named() {
             .join(name);
         let older = older(&project, &sources);
         copy(&sources, &project.folder());
+        // Only a plugin of an earlier SDK can keep the changes of a refused command.
+        match rules {
+            ["refused-writes"] => project.edit("coracle.zig", "version5.enable();", ""),
+            ["checks-first"] => project.edit("coracle.h", "REFUSED) | CORACLE_UNDO", "REFUSED)"),
+            _ => {}
+        }
         let older = older.as_deref().and_then(Path::to_str);
         let from = older.map(|older| ["--from", older]);
         let arguments = ["test", "-o", "json"]

@@ -72,7 +72,7 @@ def test_timer_argument(host, case):
 
 
 @each_value
-def test_an_equal_value_moves_and_cancels_a_timer(host, case):
+def test_an_equal_value_adds_a_timer_and_cancels_them_all(host, case):
     call(host, "unschedule", case)
     before = host.timers()
     equal = case._replace(json=case.equal or case.json)
@@ -80,7 +80,7 @@ def test_an_equal_value_moves_and_cancels_a_timer(host, case):
         call(host, "schedule", second, seconds=HOUR)
         call(host, "schedule", first, seconds=HOUR)
         call(host, "schedule", first, seconds=2 * HOUR)
-        assert host.timers() == before + 1
+        assert host.timers() == before + 3
         call(host, "unschedule", second)
         assert host.timers() == before
 

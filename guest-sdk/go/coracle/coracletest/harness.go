@@ -268,7 +268,7 @@ func (h *Harness) run(call string, isQuery bool, timer *pendingTimer) (string, e
 	case outcome.Status == native.BadCall:
 		return "", &BadCall{outcome.Text}
 	}
-	h.applyEffects(outcome.Effects, timer)
+	h.applyEffects(methodOf(call), outcome.Effects, timer)
 	return outcome.Text, nil
 }
 
@@ -288,8 +288,13 @@ func (h *Harness) runGuarded(call string, run func()) (trap error) {
 }
 
 // applyEffects records events, timers and messages. See docs/reference/contract.md for their encoding.
-func (h *Harness) applyEffects(effects []byte, by *pendingTimer) {
-	const emit, set, send = 0, 1, 3
+func (h *Harness) applyEffects(method string, effects []byte, by *pendingTimer) {
+	const emit, send, add = 0, 3, 4
+	// A node repeats these methods after every upgrade, so their timers replace the equal pending timers.
+	var replaceable timers
+	if method == "on_start" || method == "on_members" {
+		replaceable = slices.Clone(h.timers)
+	}
 	take := func(length uint32) (taken []byte) {
 		taken, effects = effects[:length], effects[length:]
 		return taken
@@ -299,11 +304,11 @@ func (h *Harness) applyEffects(effects []byte, by *pendingTimer) {
 		switch take(1)[0] {
 		case emit:
 			h.events = append(h.events, Event{text(), text()})
-		case set:
+		case add:
 			due := int64(binary.LittleEndian.Uint64(take(8)))
 			command := text()
-			h.timers.cancelEqual(command, h.machine)
-			h.timers.set(command, due, h.world.Time, by)
+			h.timers.cancelPending(command, h.machine, replaceable)
+			h.timers.add(command, due, h.world.Time, by)
 		case send:
 			h.sends++
 			message := queuedMessage{number: h.sends, link: text(), command: text()}

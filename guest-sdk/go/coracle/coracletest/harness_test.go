@@ -157,10 +157,10 @@ func (s *sum) Apply(add int) (int, error) {
 
 func (s *sum) Query(string) (int, error) { return s.Total, nil }
 
-func TestWithOneApplyAPanicIsUndoneAndARefusalIsNot(t *testing.T) {
+func TestWithOneApplyAPanicAndARefusalAreUndone(t *testing.T) {
 	h := New(t, func() { coracle.Run(&sum{}) })
 	_, refusal := h.Apply("1")
 	_, trap := h.Apply("13")
 	total, _ := h.Query("")
-	same(t, fmt.Sprintf("%T %T %s", refusal, trap, total), "*coracletest.Refused *coracletest.Trap 1")
+	same(t, fmt.Sprintf("%T %T %s", refusal, trap, total), "*coracletest.Refused *coracletest.Trap 0")
 }

@@ -63,7 +63,7 @@ func (h *Harness) fullLink(effects []byte) string {
 		return ""
 	}
 	trial := Harness{machine: h.machine}
-	trial.applyEffects(effects, nil)
+	trial.applyEffects("", effects, nil)
 	for _, message := range trial.outbox {
 		if slices.Contains(h.fullLinks, message.link) {
 			return message.link

@@ -22,9 +22,9 @@ var work func() error
 func do() error  { return work() }
 func ask() error { return work() }
 
-// serving returns a main function for a state type. Its command uses ChecksFirst, so only the SDK requests an undo.
+// serving returns a main function for a state type.
 func serving[S any](more ...coracle.Declaration) func() {
-	return func() { coracle.Serve(new(S), append(more, coracle.Command(do).ChecksFirst(), coracle.Query(ask))...) }
+	return func() { coracle.Serve(new(S), append(more, coracle.Command(do), coracle.Query(ask))...) }
 }
 
 func try[S any](h *Harness, method string, run func(*S)) error {

@@ -42,7 +42,7 @@ type pendingTimer struct {
 // timers are sorted by their times, and then in the order in which they were set.
 type timers []*pendingTimer
 
-func (all *timers) set(command string, due, now int64, by *pendingTimer) {
+func (all *timers) add(command string, due, now int64, by *pendingTimer) {
 	timer := &pendingTimer{command: command, ready: max(due, now), due: due}
 	if by != nil && due <= now {
 		timer.chainLength = by.chainLength + 1
@@ -59,18 +59,22 @@ func (all *timers) keepDormant(timer *pendingTimer) {
 }
 
 func (all *timers) insert(timer *pendingTimer) {
-	all.cancel(timer.command)
 	at, _ := slices.BinarySearchFunc(*all, timer, func(a, b *pendingTimer) int {
 		return cmp.Or(cmp.Compare(a.ready, b.ready), cmp.Compare(a.due, b.due), -1)
 	})
 	*all = slices.Insert(*all, at, timer)
 }
 
-func (all *timers) cancel(command string) {
-	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool { return timer.command == command })
+// cancelPending is like cancelEqual, but removes only the timers that are among pending.
+func (all *timers) cancelPending(command string, machine native.Machine, pending timers) {
+	others := slices.Clone(pending)
+	others.cancelEqual(command, machine)
+	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool {
+		return slices.Contains(pending, timer) && !slices.Contains(others, timer)
+	})
 }
 
-// cancelEqual also removes the timers whose arguments are equal but written differently.
+// cancelEqual removes the timers that make this call, even if their arguments are written differently.
 func (all *timers) cancelEqual(command string, machine native.Machine) {
 	key := machine.TimerKey(command)
 	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool {
@@ -87,9 +91,9 @@ func (all *timers) cancelMethod(method string) {
 
 // pop removes and returns the first active timer that fires no later than until, or returns nil.
 func (all *timers) pop(until int64) *pendingTimer {
-	for _, timer := range *all {
+	for at, timer := range *all {
 		if !timer.isDormant && timer.ready <= until {
-			all.cancel(timer.command)
+			*all = slices.Delete(*all, at, at+1)
 			return timer
 		}
 	}

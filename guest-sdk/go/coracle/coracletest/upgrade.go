@@ -34,7 +34,8 @@ func (h *Harness) Upgrade(main func()) (err error) {
 		if method := methodOf(call); h.machine.Kind(method) == "" {
 			h.timers.cancelMethod(method)
 		} else {
-			h.timers.set(call, h.world.Time, h.world.Time, nil)
+			h.timers.cancelEqual(call, h.machine)
+			h.timers.add(call, h.world.Time, h.world.Time, nil)
 		}
 	}
 	h.fireThrough(func(command string) bool { return slices.Contains(startCalls, command) })

@@ -4,7 +4,7 @@
 import { fromLetters, fromUtf8, toLetters } from "../bytes.js";
 import { Refusal } from "../endings.js";
 
-/** A refusal raised by a table. The command is undone even with `checksFirst`, as it may have changed the state. */
+/** A refusal raised by a table. */
 export class TableRefusal extends Refusal {}
 
 export const MAX_KEY_BYTES = 1024;

@@ -7,7 +7,6 @@ import { Integer, MAP, valueOf } from "../types.js";
 import { declarationOf, readLayouts } from "./catalog.js";
 import { declaredTables, fieldsOf, fieldsWithoutSettings } from "./declared.js";
 import { Draws } from "./draws.js";
-import { TableRefusal } from "./keys.js";
 import { convertChecked } from "./lookups.js";
 import { messageOf } from "./rows.js";
 import { StateReads } from "./state-reads.js";
@@ -158,11 +157,6 @@ export class Tables {
     unwatchAll();
     const { all } = this;
     for (let at = 0; at < all.length; at++) all[at].commit();
-  }
-
-  /** Returns whether a refused command must be undone despite `checksFirst`. @param {unknown} refusal */
-  mustUndo(refusal) {
-    return this.store.hasWritten || refusal instanceof TableRefusal;
   }
 
   /**

@@ -19,7 +19,6 @@ import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
  * @typedef {object} Callable
  * @property {string} name The method's name in the schema.
  * @property {string} kind
- * @property {boolean} checksFirst
  * @property {(args: unknown) => string | Uint8Array} spell Encodes arguments as a client does.
  * @property {(given: string | Uint8Array) => unknown} read
  * @property {(args: unknown) => unknown} code
@@ -95,7 +94,7 @@ function withApply(Machine, classes, toJson) {
       spell: (command = "") => (isRaw(command) ? command : toJson(command)),
       answer: (outcome) => (isRaw(outcome) ? outcome.slice() : parseExact(toJson(outcome))),
     };
-    return [name, { name, kind, checksFirst: true, read, code, ...forms }];
+    return [name, { name, kind, read, code, ...forms }];
   };
   const callables = new Map([callable("apply", "command"), callable("query", "query")]);
   return { hasMethods: false, callables, method: () => undefined, toJson };

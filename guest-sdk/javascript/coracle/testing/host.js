@@ -19,7 +19,7 @@ import { mainGlobal } from "./engine.js";
  * @property {boolean} hasEffects
  */
 
-const [EMIT, SET, SEND] = [0, 1, 3];
+const [EMIT, SEND, ADD] = [0, 3, 4];
 
 /**
  * Begins a call, and returns the function that ends it.
@@ -78,6 +78,6 @@ export function effectsOf() {
       const [link, command, [when]] = [text(), text(), take(1)];
       return { send: { link, command, when, callback: when ? text() : "" } };
     }
-    return { due: kind === SET ? take(8).readBigUInt64LE() : undefined, command: text() };
+    return { due: kind === ADD ? take(8).readBigUInt64LE() : undefined, command: text() };
   });
 }

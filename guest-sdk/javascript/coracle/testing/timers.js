@@ -25,81 +25,75 @@ const SECOND = 1_000_000_000n;
 const byTime = (a, b) => Number(a.ready - b.ready || a.due - b.due);
 
 export class Timers {
-  /** @type {Map<string, Pending>} The timers by command, in the order in which they were set. */
-  #byCommand = new Map();
+  /** @type {Set<Pending>} The timers, in the order in which they were added. */
+  #timers = new Set();
   /** @type {WeakMap<Pending, string>} */
   #keys = new WeakMap();
 
   /** @param {string} command @param {bigint} due @param {bigint} now @param {Firing} [by] */
-  set(command, due, now, by) {
+  add(command, due, now, by) {
     const chained = by && due <= now ? by.chained + 1 : 0;
     const ready = chained === MAX_CHAINED ? now + SECOND : due > now ? due : now;
-    this.cancel(command);
     // A due time of 0 is reserved for calls that do not come from a timer.
-    this.#byCommand.set(command, { command, ready, due: due || 1n, chained: chained % MAX_CHAINED, dormant: false });
-  }
-
-  /** @param {string} command */
-  cancel(command) {
-    this.#byCommand.delete(command);
+    this.#timers.add({ command, ready, due: due || 1n, chained: chained % MAX_CHAINED, dormant: false });
   }
 
   /**
-   * Cancels the timer, and those whose arguments are equal but written differently.
+   * Cancels the timers that make this call, even if their arguments are written differently.
    * @param {string} command
-   * @param {Method | undefined} method
+   * @param {Method} [method]
    */
   cancelEqual(command, method) {
-    this.cancel(command);
+    for (const timer of this.#timers) if (timer.command === command) this.#timers.delete(timer);
     if (!method?.params || !/"(date-time|x-set)"/.test(JSON.stringify(method.params))) return;
     const key = timerKey(method, partsOf(command)[1]);
-    for (const timer of this.#byCommand.values()) {
+    for (const timer of this.#timers) {
       const [name, json] = partsOf(timer.command);
       if (name !== method.name) continue;
       if (!this.#keys.has(timer)) this.#keys.set(timer, timerKey(method, json));
-      if (this.#keys.get(timer) === key) this.cancel(timer.command);
+      if (this.#keys.get(timer) === key) this.#timers.delete(timer);
     }
   }
 
   /** @param {string} method */
   cancelMethod(method) {
-    for (const command of this.#byCommand.keys()) if (partsOf(command)[0] === method) this.cancel(command);
+    for (const timer of this.#timers) if (partsOf(timer.command)[0] === method) this.#timers.delete(timer);
   }
 
   /** @param {(command: string) => boolean} matches */
   hasPending(matches) {
-    return [...this.#byCommand.values()].some((timer) => !timer.dormant && matches(timer.command));
+    return [...this.#timers].some((timer) => !timer.dormant && matches(timer.command));
   }
 
   /** Returns a copy in which the dormant timers are due again, in their original order. */
   revived() {
     const copy = new Timers();
-    for (const [command, timer] of this.#byCommand) copy.#byCommand.set(command, { ...timer, dormant: false });
+    for (const timer of this.#timers) copy.#timers.add({ ...timer, dormant: false });
     return copy;
   }
 
   /** Removes and returns the earliest timer that fires at or before `until`. @param {bigint} until */
   pop(until) {
     let first;
-    for (const timer of this.#byCommand.values()) {
+    for (const timer of this.#timers) {
       if (!timer.dormant && timer.ready <= until && (!first || byTime(timer, first) < 0)) first = timer;
     }
-    if (first) this.cancel(first.command);
+    if (first) this.#timers.delete(first);
     return first;
   }
 
   /** @param {Pending} timer @param {string} [blockedBy] */
   keepDormant(timer, blockedBy) {
-    this.#byCommand.set(timer.command, { ...timer, dormant: true, blockedBy });
+    this.#timers.add({ ...timer, dormant: true, blockedBy });
   }
 
   /** @param {string} link */
   unblock(link) {
-    for (const timer of this.#byCommand.values()) if (timer.blockedBy === link) timer.dormant = false;
+    for (const timer of this.#timers) if (timer.blockedBy === link) timer.dormant = false;
   }
 
   all() {
-    return [...this.#byCommand.values()].sort(byTime);
+    return [...this.#timers].sort(byTime);
   }
 }
 

@@ -9,7 +9,6 @@ from typing import Any, NoReturn, TypeVar
 from .. import host
 from ..base import StateError, Unfit
 from ..host import running
-from ..methods import Wait
 from ..plugin import Refused
 from ..schema import Json
 from ..splitting import whole
@@ -129,7 +128,7 @@ class Database(Transaction):
 
     def run(self, call: Callable[[], T], may_write: bool) -> T:
         """Runs a command or a query, and stores its changes if it succeeds."""
-        running.database, self.call, self.may_write, self.has_written = self, object(), may_write, False
+        running.database, self.call, self.may_write = self, object(), may_write
         try:
             result = call()
             used = [rows for rows in self.rows.values() if rows.held]
@@ -139,12 +138,6 @@ class Database(Transaction):
                 self.kept.check()
                 self.kept.take(self.state, used, self.parts)
             return result
-        except (Refused, Wait):
-            # A `checks_first` method is not undone, so its change to a retained part of a row would fail all later
-            # commands.
-            if may_write:
-                self.kept.check()
-            raise
         finally:
             running.database, self.call, self.may_write = None, None, False
             if self.parts.objects:

@@ -146,7 +146,6 @@ class Rows:
             return False
         if self.unwritten.pop(key, None) is None:
             self.reindex(key, held.indexed, None)
-            self.database.has_written = True
             self.store.remove(self.shape.table, key)
         self.held[key] = None
         self.watch.rows.pop(key, None)
@@ -154,7 +153,6 @@ class Rows:
 
     def clear(self) -> None:
         self.database.must_write(self.shape.name)
-        self.database.has_written = True
         for table in self.shape.table, *(index.table for index in self.shape.indexes.values()):
             self.store.clear(table)
         self.forget()
@@ -183,7 +181,6 @@ class Rows:
         indexed = shape.indexed(stored_row)
         if shape.indexes:
             self.reindex(key, held.indexed, indexed)
-        self.database.has_written = True
         self.store.put(shape.table, key, self.layout, value)
         held.value, held.indexed = value, indexed
         self.unwritten.pop(key, None)

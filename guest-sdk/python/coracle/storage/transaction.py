@@ -15,7 +15,6 @@ class Transaction:
         # Identifies the running call. None between calls, when rows can be read but are not tracked.
         self.call: object = None
         self.may_write = False
-        self.has_written = False
         self.parts = Parts()
         self.is_untracked = False
         # None unless the call converts a row for an upgrade.

@@ -19,8 +19,8 @@ from ..faults import Faults
 from ..forms import export
 from ..host import running
 from ..messages import result_json, to_json
-from ..methods import CANCEL, EMIT, LAST, Wait, nanoseconds
-from ..plugin import Refused, TableRefused, handler
+from ..methods import ADD, CANCEL, EMIT, LAST, Wait, nanoseconds
+from ..plugin import Refused, handler
 from ..sends import SEND
 from ..signatures import COMMAND, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
@@ -122,7 +122,8 @@ class Harness(Generic[M]):
         self._timers.revive()
         for name, command in START_CALLS.items():
             if name in self._methods:
-                self._timers.set(command, self._time, self._time, None)
+                self._cancel_timers(command)
+                self._timers.add(command, self._time, self._time, None)
             else:
                 self._timers.cancel_method(name)
         self._fire_through(lambda command: command in START_CALLS.values())
@@ -130,7 +131,7 @@ class Harness(Generic[M]):
     def _check_upgrade(self) -> None:
         """Refuses a machine that a node would refuse because of the timers or messages."""
         machine, messages = self._definition.cls.__name__, self._outbox.listed()
-        answers = [*filter(is_answer, self._timers.by_command)]
+        answers = [*filter(is_answer, self._timers.commands())]
         for name in map(method_of, answers + [each.callback for each in messages if each.callback]):
             if name not in self._methods or self._methods[name].kind != TIMER:
                 raise Refused(f"an answer is pending for {name}: keep that `@timer` in {machine}")
@@ -138,7 +139,7 @@ class Harness(Generic[M]):
             return
         if messages:
             raise Refused(f"{machine} has no methods, but the link {messages[0].link} has messages: deliver them first")
-        for name in map(method_of, self._timers.by_command):
+        for name in map(method_of, self._timers.commands()):
             if name not in START_CALLS:
                 raise Refused(f"{machine} has no methods, but the timer {name} is set: cancel the timer first")
 
@@ -251,9 +252,12 @@ class Harness(Generic[M]):
             check_output(method.result, result, "result")
             return result_json(result)
 
-        result = self._attempt(
-            method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first
-        )
+        result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY)
+        if method.name in START_CALLS:
+            # A node repeats these methods after every upgrade, so their timers replace the equal pending timers.
+            for effect in effects:
+                if effect[0] == ADD:
+                    self._cancel_timers(effect[13:])
         for effect in effects:
             self._apply_effect(effect, timer)
         return result
@@ -278,7 +282,7 @@ class Harness(Generic[M]):
             return result if type(result) is bytes else to_json(result)
 
         call = partial(handler(answer, self._definition.messages[name == "query"]), self.state, data)
-        result = self._attempt(name, call, self.caller, is_query=name == "query", checks_first=True)
+        result = self._attempt(name, call, self.caller, is_query=name == "query")
         if is_raw:
             return result
         form: Form = catalog.any
@@ -286,9 +290,7 @@ class Harness(Generic[M]):
             form = catalog.of_type(layouts.annotations_of(function).get("return", Any), function)
         return typed(form, result)
 
-    def _attempt(
-        self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool, checks_first: bool
-    ) -> T:
+    def _attempt(self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool) -> T:
         """Runs a call, and undoes the changes that a node would discard, including all changes by a query."""
         self._index += not is_query
         undo = checkpoint(self.state)
@@ -302,7 +304,6 @@ class Harness(Generic[M]):
             raise
         except (Exception, SystemExit) as error:
             if isinstance(error, Refused) or isinstance(error, Wait) and self._methods:
-                is_kept = checks_first and not (self._store.journal or isinstance(error, (TableRefused, QueueFull)))
                 raise
             raise Trap(f"{name} has a bug: {error!r}") from error
         finally:
@@ -349,10 +350,12 @@ class Harness(Generic[M]):
         elif effect[0] == SEND:
             self._outbox.add(effect)
         elif effect[0] == CANCEL:
-            self._timers.cancel_equal(effect[5:], self._methods.get(method_of(effect[5:])))
+            self._cancel_timers(effect[5:])
         else:
-            self._timers.cancel_equal(effect[13:], self._methods.get(method_of(effect[13:])))
-            self._timers.set(effect[13:], int.from_bytes(effect[1:9], "little"), self._time, by)
+            self._timers.add(effect[13:], int.from_bytes(effect[1:9], "little"), self._time, by)
+
+    def _cancel_timers(self, command: bytes) -> None:
+        self._timers.cancel_equal(command, self._methods.get(method_of(command)))
 
 
 def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:

@@ -45,53 +45,53 @@ def method_of(command: bytes) -> str:
 
 class Timers:
     def __init__(self) -> None:
-        self.by_command: dict[bytes, Pending] = {}
+        self.all: list[Pending] = []
         self.count = 0
 
-    def set(self, command: bytes, due: int, now: int, by: Pending | None) -> None:
+    def add(self, command: bytes, due: int, now: int, by: Pending | None) -> None:
         chained = by.chained + 1 if by and due <= now else 0
         ready = now + SECOND if chained == MAX_CHAINED else max(due, now)
         self.count += 1
         # A due time of 0 is reserved for calls that do not come from a timer.
-        self.by_command[command] = Pending(ready, max(due, 1), self.count, command, chained % MAX_CHAINED)
+        self.all.append(Pending(ready, max(due, 1), self.count, command, chained % MAX_CHAINED))
 
-    def cancel(self, command: bytes) -> None:
-        self.by_command.pop(command, None)
+    def commands(self) -> list[bytes]:
+        return [each.command for each in self.all]
 
     def cancel_equal(self, command: bytes, method: Method | None) -> None:
-        """Cancels the timer, and those whose arguments are equal but written differently."""
-        self.cancel(command)
-        for other in equal_timers(method, command, self.by_command) if method else []:
-            self.cancel(other)
+        """Cancels the timers that make this call, even if their arguments are written differently."""
+        equal = {command, *(equal_timers(method, command, self.commands()) if method else [])}
+        self.all = [each for each in self.all if each.command not in equal]
 
     def cancel_method(self, name: str) -> None:
-        self.by_command = {command: each for command, each in self.by_command.items() if method_of(command) != name}
+        self.all = [each for each in self.all if method_of(each.command) != name]
 
     def has_pending(self, matches: Callable[[bytes], bool]) -> bool:
-        return any(not each.dormant and matches(each.command) for each in self.by_command.values())
+        return any(not each.dormant and matches(each.command) for each in self.all)
 
     def pop(self, until: int) -> Pending | None:
         """Removes and returns the next timer, if it fires no later than `until`."""
-        first = min((each for each in self.by_command.values() if not each.dormant), default=None)
-        return self.by_command.pop(first.command) if first and first.ready <= until else None
+        first = min((each for each in self.all if not each.dormant), default=None)
+        if first is None or first.ready > until:
+            return None
+        self.all.remove(first)
+        return first
 
     def keep_dormant(self, timer: Pending, blocked_by: str | None = None) -> None:
         # An answer was never set as a timer, so it gets its place in the order here.
         self.count += 1
         number = timer.number or self.count
-        self.by_command[timer.command] = timer._replace(dormant=True, number=number, blocked_by=blocked_by)
+        self.all.append(timer._replace(dormant=True, number=number, blocked_by=blocked_by))
 
     def unblock(self, link: str) -> None:
-        for command, timer in self.by_command.items():
-            if timer.blocked_by == link:
-                self.by_command[command] = timer._replace(dormant=False)
+        self.all = [each._replace(dormant=False) if each.blocked_by == link else each for each in self.all]
 
     def revive(self) -> None:
         """Makes the dormant timers due again."""
-        self.by_command = {command: each._replace(dormant=False) for command, each in self.by_command.items()}
+        self.all = [each._replace(dormant=False) for each in self.all]
 
     def listed(self) -> list[Timer]:
-        calls = [(each.command.decode().partition(" "), each) for each in sorted(self.by_command.values())]
+        calls = [(each.command.decode().partition(" "), each) for each in sorted(self.all)]
         return [
             Timer(name, parse(json or "{}", FLOATS), each.due / SECOND, each.dormant) for (name, _, json), each in calls
         ]

@@ -3,6 +3,7 @@
 //! These functions are separate so that other plugins do not import the `methods` interface.
 
 use super::bindings::coracle::fsm::methods::{declare, due};
+use super::bindings::coracle::fsm::version5;
 use super::{Description, NOT_STARTED, Sink, Slot, Source};
 use crate::methods::{self, Methods};
 use crate::table::fields::{Opening, opened};
@@ -10,6 +11,7 @@ use crate::{Context, Environment};
 
 /// Declares the schema to the host, and returns the plugin's name and version.
 pub fn describe<M: Methods>() -> Description {
+    version5::enable();
     declare(methods::schema::<M>().as_bytes());
     Description {
         name: M::NAME.into(),

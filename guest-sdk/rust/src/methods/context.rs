@@ -21,9 +21,9 @@ const MAX_LINK_NAME_BYTES: usize = 64;
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
 pub(super) const EMIT: u8 = 0;
-pub(super) const SET: u8 = 1;
 pub(super) const CANCEL: u8 = 2;
 pub(super) const SEND: u8 = 3;
+pub(super) const ADD: u8 = 4;
 
 /// The callback modes, which select the answers that the sender of a message receives.
 pub(super) const NO_ANSWER: u8 = 0;
@@ -35,8 +35,8 @@ type CallEncoder = fn(&str, &[u8]) -> Result<Vec<u8>, String>;
 
 /// Lets a method emit events, set timers, send messages and use the [`Environment`]. Declare it as the last parameter.
 ///
-/// A timer is identified by its method and arguments. Pass the arguments as a tuple or array in parameter order, such
-/// as `[ticket]` or `(&lock, token)`, or by name in a struct or map. Pass `()` if there are no arguments.
+/// Pass the arguments of a timer as a tuple or array in parameter order, such as `[ticket]` or `(&lock, token)`, or by
+/// name in a struct or map. Pass `()` if there are no arguments.
 #[derive(Debug)]
 pub struct Context {
     environment: Environment,
@@ -111,8 +111,8 @@ impl Context {
         sized(out, |out| Writer::answer(&data, out)).expect("cannot serialize the event");
     }
 
-    /// Sets a timer that calls `method` after `delay`. An existing timer with the same method and arguments is
-    /// rescheduled.
+    /// Adds a timer that calls `method` after `delay`, even if an equal timer is pending. To reschedule a timer,
+    /// [`cancel`](Self::cancel) it first.
     ///
     /// # Panics
     /// Panics in a query, or if no command or timer method has this name and accepts these arguments.
@@ -122,7 +122,7 @@ impl Context {
         self.schedule(time, method, &arguments);
     }
 
-    /// Sets or reschedules a timer that calls `method` at `time`, in nanoseconds since the Unix epoch.
+    /// Adds a timer that calls `method` at `time`, in nanoseconds since the Unix epoch.
     ///
     /// # Panics
     /// Panics in the same cases as [`after`](Self::after), or if `time` appears to be in a larger unit, such as
@@ -136,32 +136,20 @@ impl Context {
     #[track_caller]
     fn schedule(&self, time: u64, method: &str, arguments: &impl Serialize) {
         let names = self.names(method, arguments, false);
-        // Cancel equivalent encodings first. A host that compares timers by value would otherwise cancel the new timer.
-        self.cancel_timers(names.others);
-        self.set_timer(time, &names.command);
-    }
-
-    #[track_caller]
-    pub(crate) fn set_timer(&self, time: u64, command: &[u8]) {
-        let out = &mut *self.effect(SET);
+        let out = &mut *self.effect(ADD);
         // The host uses a due time of 0 to mean that the caller is not a timer.
         out.extend_from_slice(&time.max(1).to_le_bytes());
-        sized(out, |out| out.extend_from_slice(command));
+        sized(out, |out| out.extend(names.command));
     }
 
-    /// Cancels the timer with this method and these arguments, if it exists.
+    /// Cancels all timers with this method and these arguments.
     ///
     /// # Panics
     /// Panics in the same cases as [`after`](Self::after).
     #[track_caller]
     pub fn cancel(&self, method: &str, arguments: impl Serialize) {
         let names = self.names(method, &arguments, true);
-        self.cancel_timers([names.command].into_iter().chain(names.others));
-    }
-
-    #[track_caller]
-    fn cancel_timers(&self, commands: impl IntoIterator<Item = Vec<u8>>) {
-        for command in commands {
+        for command in [names.command].into_iter().chain(names.others) {
             sized(&mut self.effect(CANCEL), |out| out.extend(command));
         }
     }

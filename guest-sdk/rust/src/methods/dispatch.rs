@@ -5,7 +5,6 @@
 
 use super::context::check_topic;
 use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
-use crate::store::HAS_WRITTEN;
 use crate::table::convert;
 use crate::table::fields::finish;
 use crate::{BadFrame, commands};
@@ -73,12 +72,7 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
         Some(_) => &[Kind::Command, Kind::Timer],
         None => &[Kind::Command],
     };
-    let mut undo = UNDO;
-    HAS_WRITTEN.set(false);
     let ran = split::<M>(command, kinds).and_then(|(method, arguments)| {
-        if method.signature.checks_first {
-            undo = 0;
-        }
         let is_message = || {
             context
                 .caller()
@@ -91,22 +85,17 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
         let ran = (method.run)(Target::Change(machine, context), &mut call, out);
         let finished = finish(machine, ran.is_ok());
         if finished.is_err() {
-            // A table refused the call after the method ran, so the promise of `checks_first` does not hold.
-            undo = UNDO;
             out.truncate(start);
         }
         finished.and(ran)
     });
-    if HAS_WRITTEN.get() {
-        undo = UNDO;
-    }
     let (status, text) = match ran {
         Ok(()) => return OK,
         Err(Failure::BadCall(why)) => (BAD_CALL, why),
-        Err(Failure::Refused(Refusal::Reason(reason))) => (REFUSED | undo, reason),
+        Err(Failure::Refused(Refusal::Reason(reason))) => (REFUSED | UNDO, reason),
         Err(Failure::Refused(Refusal::NotYet(topic))) => {
             check_topic(topic.as_bytes());
-            (NOT_YET | undo, topic)
+            (NOT_YET | UNDO, topic)
         }
     };
     out.extend_from_slice(text.as_bytes());
@@ -181,14 +170,9 @@ mod tests {
             #[timer]
             fn rung(&mut self, _answer: crate::messages::Answer) {}
 
-            #[command(checks_first)]
-            fn pull(&mut self, context: &Context) -> Result<(), &str> {
-                context.emit("dropped", ());
-                Err("a")
-            }
-
             #[command]
-            fn push(&mut self) -> Result<(), crate::Wait<&str>> {
+            fn push(&mut self, context: &Context) -> Result<(), crate::Wait<&str>> {
+                context.emit("dropped", ());
                 Err(crate::Wait("b"))
             }
         }
@@ -211,14 +195,13 @@ mod tests {
     fn a_frame_ends_with_the_first_outcome_that_is_to_be_undone() {
         let mut door = Door::default();
         let mut context = Context::of_commands::<Door>(Environment::test(), None);
-        let commands = frame(&["pull", "knock 1", "knock", "push", "knock"]);
-        let expected: [&[u8]; 8] = [
-            b"\x04\0\0\0",
-            b"\x01\x01\0\0\0a",
+        let commands = frame(&["knock 1", "knock", "push", "knock"]);
+        let expected: [&[u8]; 7] = [
+            b"\x03\0\0\0",
             b"\x03\x27\0\0\0knock: the arguments are no JSON object",
             b"\0\x01\0\0\x001\x03\0\0\0",
             b"\0\x01\0\0\0k\x04\0\0\0true",
-            b"\x01\x07\0\0\0\0\0\0\0\x08\0\0\0knock {}",
+            b"\x04\x07\0\0\0\0\0\0\0\x08\0\0\0knock {}",
             b"\x02\x07\0\0\0push {}",
             b"\x82\x01\0\0\0b",
         ];

@@ -21,7 +21,7 @@
 ///             context.emit("tea", self.cups);
 ///         }
 ///
-///         #[command(checks_first)]
+///         #[command]
 ///         fn pour(&mut self) -> Result<u32, Refusal> {
 ///             self.cups = self.cups.checked_sub(1).ok_or(Wait("tea"))?;
 ///             Ok(self.cups)
@@ -48,8 +48,7 @@
 /// - An argument may be omitted if its parameter is an `Option` or has `= default`. The last parameter may be `context:
 ///   &Context`.
 /// - A method returns a value, or a `Result` whose error converts into a [`Refusal`](crate::Refusal). A refusal rolls
-///   back the command. `checks_first` promises that the method changes nothing before it refuses, which avoids the cost
-///   of the rollback.
+///   back the command.
 /// - The schema is derived from each type's `Deserialize` implementation. A result without that trait has the type
 ///   "any".
 /// - The host calls the timer methods `on_start()` and `on_members(index, voters, learners, witnesses)`, if they exist.
@@ -177,11 +176,16 @@ macro_rules! methods {
 #[macro_export]
 macro_rules! method {
     // Separates the attributes into the method kind, the doc comment, and the attributes to pass through.
-    (@marks $to:ident [] $doc:tt $kept:tt [[command $(($flag:ident))?] $($more:tt)*] $($rest:tt)*) => {
-        $crate::method! { @marks $to [Command Change $($flag)?] $doc $kept [$($more)*] $($rest)* }
+    (@marks $to:ident [] $doc:tt $kept:tt [[$kind:ident(checks_first)] $($more:tt)*] $($rest:tt)*) => {
+        compile_error! {
+            "`checks_first` no longer exists, because every refusal is undone: delete it, or run `coracle sdk update`"
+        }
     };
-    (@marks $to:ident [] $doc:tt $kept:tt [[timer $(($flag:ident))?] $($more:tt)*] $($rest:tt)*) => {
-        $crate::method! { @marks $to [Timer Change $($flag)?] $doc $kept [$($more)*] $($rest)* }
+    (@marks $to:ident [] $doc:tt $kept:tt [[command] $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to [Command Change] $doc $kept [$($more)*] $($rest)* }
+    };
+    (@marks $to:ident [] $doc:tt $kept:tt [[timer] $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to [Timer Change] $doc $kept [$($more)*] $($rest)* }
     };
     (@marks $to:ident [] $doc:tt $kept:tt [[query] $($more:tt)*] $($rest:tt)*) => {
         $crate::method! { @marks $to [Query Read] $doc $kept [$($more)*] $($rest)* }
@@ -243,13 +247,12 @@ macro_rules! method {
     };
     (
         @entry [$(($parameter:ident $Type:ty, $($default:expr)?))*] [$($context:ident)?] $written:tt
-        [$Kind:ident $Target:ident $($flag:ident)?] [$($doc:tt)*] $kept:tt { $name:ident $Result:tt }
+        [$Kind:ident $Target:ident] [$($doc:tt)*] $kept:tt { $name:ident $Result:tt }
     ) => {
         Some($crate::methods::Method {
             signature: $crate::methods::Signature {
                 name: $crate::methods::wire_name(stringify!($name)),
                 kind: $crate::methods::Kind::$Kind,
-                checks_first: $crate::method!(@flag $($flag)?),
                 doc: &[$($doc),*],
                 params: &[$($crate::methods::Parameter {
                     name: $crate::methods::wire_name(stringify!($parameter)),
@@ -279,11 +282,6 @@ macro_rules! method {
         })
     };
 
-    (@flag) => { false };
-    (@flag checks_first) => { true };
-    (@flag $other:ident) => {
-        compile_error!(concat!("`", stringify!($other), "` is unknown: the only flag is `checks_first`"))
-    };
     (@optional $Type:ty,) => { $crate::methods::Call::is_option::<$Type>() };
     (@optional $Type:ty, $default:expr) => { true };
     (@absent $call:ident $name:ident) => { $call.absent($crate::methods::wire_name(stringify!($name)))? };

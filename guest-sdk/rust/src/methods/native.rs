@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::context::{CANCEL, EMIT, EVERY_ANSWER, NO_ANSWER, SEND, SET};
+use super::context::{ADD, CANCEL, EMIT, EVERY_ANSWER, NO_ANSWER, SEND};
 use super::dispatch::{BAD_CALL, BAD_QUERY, NOT_YET, OK, QUERY_WAITS, REFUSED, UNDO};
 use super::{Context, Kind, Methods, Signature, all, listed};
 use crate::json::{Dialect, Reader, Writer};
@@ -23,7 +23,7 @@ pub(crate) enum Effect {
         topic: String,
         data: String,
     },
-    Set {
+    Add {
         due: u64,
         command: String,
     },
@@ -65,12 +65,12 @@ impl Outcome {
                     topic: text(take(&mut rest)),
                     data: text(take(&mut rest)),
                 },
-                SET => {
+                ADD => {
                     let (due, after) = rest
                         .split_first_chunk()
                         .expect("an encoded timer must have a due time");
                     rest = after;
-                    Effect::Set {
+                    Effect::Add {
                         due: u64::from_le_bytes(*due),
                         command: text(take(&mut rest)),
                     }
@@ -99,7 +99,21 @@ impl Outcome {
     }
 
     pub(crate) fn is_undone(&self) -> bool {
-        self.status & UNDO != 0
+        !matches!(self.status, OK | BAD_CALL)
+    }
+
+    /// Returns cancellations for the timers that the call replaces. Only `on_start` and `on_members` replace timers,
+    /// because the host repeats them after every upgrade.
+    pub(crate) fn replaced_timers(&self, call: &[u8]) -> Vec<Effect> {
+        let method = call.split(|byte| *byte == b' ').next();
+        let is_lifecycle = matches!(method, Some(b"on_start" | b"on_members"));
+        let cancellations = self.effects.iter().filter_map(|effect| match effect {
+            Effect::Add { command, .. } if is_lifecycle => Some(Effect::Cancel {
+                command: command.clone(),
+            }),
+            _ => None,
+        });
+        cancellations.collect()
     }
 
     pub(crate) fn result(self) -> Result<String, testing::Failure> {

@@ -65,9 +65,6 @@ fn method(signature: &Signature) -> Shape {
     if !lines.is_empty() {
         method["doc"] = lines.join("\n").trim().into();
     }
-    if signature.checks_first {
-        method["checks_first"] = true.into();
-    }
     method
 }
 

@@ -1,7 +1,5 @@
 //! A host for native unit tests of a machine with methods. It records timers and events, and rolls back refusals.
 
-use std::collections::BTreeMap;
-
 use super::native::{Effect, Outcome, signatures};
 use super::{Context, Delay, Kind, Methods, ON_START, apply_frame, find, query};
 use crate::store::Store;
@@ -39,9 +37,8 @@ pub struct MethodHost<M> {
     store: Store,
     /// The context passed to commands.
     context: Context,
-    /// The due time and sequence number of each timer, keyed by its command.
-    timers: BTreeMap<String, (u64, u64)>,
-    timers_set: u64,
+    /// The command and due time of each timer, in the order in which they were added.
+    timers: Vec<(String, u64)>,
     events: Vec<(String, String)>,
 }
 
@@ -84,8 +81,7 @@ impl<M: Methods> MethodHost<M> {
             machine,
             store,
             context: Context::of_commands::<M>(environment, None),
-            timers: BTreeMap::new(),
-            timers_set: 0,
+            timers: Vec::new(),
             events: Vec::new(),
         };
         if find::<M>(ON_START.as_bytes(), &[Kind::Timer]).is_ok() {
@@ -138,15 +134,14 @@ impl<M: Methods> MethodHost<M> {
     pub fn wait(&mut self, delay: impl Delay) -> Vec<Ending> {
         let end = self.context.time().saturating_add(delay.nanoseconds());
         let mut endings = Vec::new();
-        while let Some((command, &(due, _))) = self.timers.iter().min_by_key(|timer| timer.1)
-            && due <= end
+        while let Some(first) = (0..self.timers.len()).min_by_key(|at| self.timers[*at].1)
+            && self.timers[first].1 <= end
         {
+            let (command, due) = self.timers.remove(first);
             assert!(
                 endings.len() < MAX_FIRED,
                 "`{command}` keeps firing: use a shorter wait or a longer timer delay"
             );
-            let command = command.clone();
-            self.timers.remove(&command);
             endings.push(self.run(&command, due.max(self.context.time()), Some(due)));
         }
         self.enter(end);
@@ -161,7 +156,9 @@ impl<M: Methods> MethodHost<M> {
     /// Returns the command and due time of each pending timer.
     pub fn timers(&self) -> Vec<(&str, u64)> {
         let all = self.timers.iter();
-        all.map(|(command, (due, _))| (&**command, *due)).collect()
+        let mut all: Vec<_> = all.map(|(command, due)| (&**command, *due)).collect();
+        all.sort_unstable();
+        all
     }
 
     /// Takes a snapshot.
@@ -200,10 +197,10 @@ impl<M: Methods> MethodHost<M> {
             self.machine = loaded.expect("cannot restore the state");
         }
         self.store.keep();
-        outcome
-            .effects
-            .drain(..)
-            .for_each(|effect| self.keep(effect));
+        let replaced = outcome.replaced_timers(command.as_bytes());
+        for effect in replaced.into_iter().chain(outcome.effects.drain(..)) {
+            self.keep(effect);
+        }
         match outcome.result() {
             Ok(result) => Ending::Ok(result),
             Err(Failure::Refused(reason)) => Ending::Refused(reason),
@@ -214,16 +211,14 @@ impl<M: Methods> MethodHost<M> {
     }
 
     fn keep(&mut self, effect: Effect) {
-        for equal in equal_timers(&signatures::<M>(), &effect, self.timers.keys()) {
-            self.timers.remove(&equal);
-        }
+        let pending = self.timers.iter().map(|(command, _)| command);
+        let equal = equal_timers(&signatures::<M>(), &effect, pending);
         match effect {
             Effect::Emit { topic, data } => self.events.push((topic, data)),
-            Effect::Set { due, command } => {
-                self.timers_set += 1;
-                self.timers.insert(command, (due, self.timers_set));
-            }
-            Effect::Cancel { command } => drop(self.timers.remove(&command)),
+            Effect::Add { due, command } => self.timers.push((command, due)),
+            Effect::Cancel { command } => self
+                .timers
+                .retain(|(other, _)| *other != command && !equal.contains(other)),
             Effect::Send { .. } => {}
         }
     }

@@ -12,7 +12,7 @@ const ANSWER: &str = "answer";
 /// A placeholder answer, used to validate a callback's other arguments.
 const SAMPLE_ANSWER: &str = r#"{"outcome":"ok","status":0}"#;
 
-/// The name of a timer, and other names under which the same timer may have been set.
+/// The name of a timer, and other names under which an equal timer may have been set. Only `cancel` needs those.
 pub(super) struct Names {
     pub(super) command: Vec<u8>,
     pub(super) others: Vec<Vec<u8>>,

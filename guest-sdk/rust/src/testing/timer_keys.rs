@@ -6,13 +6,13 @@ use crate::json::instant;
 use crate::methods::native::Effect;
 use crate::methods::{Shape, Signature};
 
-/// Returns the pending timers whose arguments equal those of the timer that `effect` sets or cancels.
+/// Returns the pending timers whose arguments equal those of the timer that `effect` cancels.
 pub(crate) fn equal_timers<'a>(
     signatures: &[&Signature],
     effect: &Effect,
     pending: impl Iterator<Item = &'a String>,
 ) -> Vec<String> {
-    let (Effect::Set { command, .. } | Effect::Cancel { command }) = effect else {
+    let Effect::Cancel { command } = effect else {
         return Vec::new();
     };
     let method = method_of(command);

@@ -52,7 +52,7 @@ pub(super) fn method_of(command: &str) -> &str {
 pub(super) struct Timers(Vec<(String, Firing)>);
 
 impl Timers {
-    pub(super) fn set(&mut self, command: String, due: u64, now: u64, by: Option<Firing>) {
+    pub(super) fn add(&mut self, command: String, due: u64, now: u64, by: Option<Firing>) {
         let mut timer = Firing::at(due);
         (timer.ready, timer.chain_length) = match by
             .filter(|_| due <= now)
@@ -81,7 +81,6 @@ impl Timers {
     }
 
     fn insert(&mut self, command: String, timer: Firing) {
-        self.cancel(&command);
         let is_before =
             |(_, other): &(String, Firing)| (other.ready, other.due) <= (timer.ready, timer.due);
         let at = self.0.partition_point(is_before);

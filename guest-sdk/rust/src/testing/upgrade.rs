@@ -91,7 +91,10 @@ impl<M: Machine> Harness<M> {
         self.timers.revive();
         for command in START_CALLS {
             match Self::has_method(method_of(command)) {
-                true => self.timers.set(command.into(), now, now, None),
+                true => {
+                    self.timers.cancel(command);
+                    self.timers.add(command.into(), now, now, None);
+                }
                 false => self.timers.cancel_method(method_of(command)),
             }
         }

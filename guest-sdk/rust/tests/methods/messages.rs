@@ -17,7 +17,7 @@ coracle_guest::methods! {
             context.send("out", &method, ()).then(&callback, given);
         }
 
-        #[command(checks_first)]
+        #[command]
         fn regret(&mut self, link: String, arguments: Value, context: &Context) -> Result<(), Refusal> {
             context.send(&link, "who", arguments);
             Err("no".into())

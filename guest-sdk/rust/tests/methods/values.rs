@@ -53,14 +53,15 @@ mod unsorted {
 }
 
 #[test]
-fn a_timer_of_an_earlier_sdk_is_moved_and_cancelled() -> Result<(), Failure> {
+fn a_timer_of_an_earlier_sdk_is_cancelled_but_not_replaced() -> Result<(), Failure> {
     let groups = json!([[10, 2], [], [1]]);
     let mut old = Harness::<unsorted::Alarm>::new();
     old.call("ring", [&groups])?;
-    let [mut moved, mut cancelled] = [(); 2].map(|()| old.upgrade::<Alarm>().expect("an upgrade"));
-    moved.call("set", (&groups, 5))?;
-    let arguments = Vec::from_iter(moved.timers().into_iter().map(|timer| timer.arguments));
-    assert_eq!(arguments, [json!({"groups": [[2, 10], [], [1]]})]);
+    let [mut added, mut cancelled] = [(); 2].map(|()| old.upgrade::<Alarm>().expect("an upgrade"));
+    added.call("set", (&groups, 5))?;
+    let arguments = Vec::from_iter(added.timers().into_iter().map(|timer| timer.arguments));
+    let sorted = json!({"groups": [[2, 10], [], [1]]});
+    assert_eq!(arguments, [sorted, json!({"groups": groups})]);
     cancelled.call("unset", [&groups])?;
     assert!(cancelled.timers().is_empty());
     Ok(())

@@ -27,7 +27,7 @@ methods! {
     }
 
     impl Club {
-        #[command(checks_first)]
+        #[command]
         fn join(&mut self, users: Vec<(String, String)>) {
             self.calls += 1;
             for (name, mail) in users {
@@ -35,7 +35,7 @@ methods! {
             }
         }
 
-        #[command(checks_first)]
+        #[command]
         fn note(&mut self, key: String, bytes: usize) {
             self.calls += 1;
             self.notes.insert(key, "n".repeat(bytes));

@@ -35,7 +35,7 @@ methods! {
     }
 
     impl Hall {
-        #[command(checks_first)]
+        #[command]
         fn run(&mut self, steps: Vec<Step>, refuses: bool) -> Result<u64, &str> {
             let (rows, mut counted) = (&mut self.rows, 0);
             for step in steps {

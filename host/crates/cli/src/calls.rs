@@ -1,7 +1,7 @@
 //! The commands and timers of a replayed log entry, with their outcomes and effects.
 
 use bytes::Bytes;
-use coracle_contract::Effect;
+use coracle_contract::{Effect, timer_call};
 use coracle_driver::fsm::{Applied, Change, is_same_answer};
 use coracle_driver::task::Answer;
 use coracle_proto::Entry;
@@ -60,6 +60,7 @@ impl ReplayedEntry {
                         replayed: false,
                         detail: None,
                     };
+                    let command = command.slice_ref(timer_call(&command));
                     calls.push(call(Some(Timer { command, due }), answer));
                 }
                 Change::Effect(ordinal, effect) => {
@@ -108,7 +109,7 @@ impl Call {
     /// Adds the JSON fields of this call: the outcome, `timer` and `due` for a timer, and any `effects`.
     pub(super) fn members(&self, object: &mut Map<String, Value>) {
         if let Some(Timer { command, due }) = &self.timer {
-            display::add_bytes_field(object, "timer", command);
+            display::add_bytes_field(object, "timer", timer_call(command));
             object.insert("due".into(), (*due).into());
         }
         display::add_outcome_fields(object, &self.answer);
@@ -125,14 +126,16 @@ pub(super) fn effect_text(effect: &Effect) -> String {
         Effect::Emit { topic, data } => {
             format!("event {} {}", display::text(topic), display::text(data))
         }
-        Effect::Set { due, command } => {
+        Effect::Set { due, command } | Effect::Add { due, command } => {
             let (command, due) = (
-                display::text(command),
+                display::text(timer_call(command)),
                 format_timestamp(due / 1_000_000_000),
             );
             format!("timer {command} is set to {due}")
         }
-        Effect::Cancel { command } => format!("timer {} is cancelled", display::text(command)),
+        Effect::Cancel { command } => {
+            format!("timer {} is cancelled", display::text(timer_call(command)))
+        }
         Effect::Send(message) => {
             let (link, command) = (
                 display::text(&message.link),
@@ -162,8 +165,8 @@ fn effect_object(effect: &Effect) -> Value {
             display::add_bytes_field(&mut object, "data", data);
             "event"
         }
-        Effect::Set { due, command } => {
-            display::add_bytes_field(&mut object, "timer", command);
+        Effect::Set { due, command } | Effect::Add { due, command } => {
+            display::add_bytes_field(&mut object, "timer", timer_call(command));
             object.insert("due".into(), (*due).into());
             "set"
         }

@@ -16,8 +16,9 @@ pub(super) enum Sdk {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Changes only the SDK's own files and coracle-sdk.lock. If the update would overwrite local edits,
-the command changes nothing and exits with code 6. After an interruption, run the command again.
+Changes the SDK's own files and coracle-sdk.lock, and deletes `checks_first` from your sources. If the
+update would overwrite local edits, or if you must first review the calls that set timers, the command
+changes nothing and exits with code 6. After an interruption, run the command again.
 
 Examples:
   coracle sdk update --dry-run
@@ -35,6 +36,9 @@ pub(super) struct Update {
     /// Replace the SDK even if it comes from a later release
     #[arg(long)]
     allow_downgrade: bool,
+    /// Confirm that the sources cancel a timer wherever they reschedule it, as SDKs from 0.5 on require
+    #[arg(long)]
+    timers_reviewed: bool,
 }
 
 impl Sdk {
@@ -50,6 +54,7 @@ impl Update {
         let options = UpdateOptions {
             force: self.force,
             allow_downgrade: self.allow_downgrade,
+            timers_reviewed: self.timers_reviewed,
         };
         if !self.dry_run {
             update.apply(options)?;
@@ -78,12 +83,17 @@ impl Update {
             "to": update.new_version().to_string(),
             "dry_run": self.dry_run,
             "files": Vec::from_iter(files),
+            "edited_sources": Vec::from_iter(update.edited_sources()),
             "changes": Vec::from_iter(changes),
         })
     }
 
     fn text(&self, update: &SdkUpdate) -> String {
-        let mut paragraphs = vec![Vec::from_iter(update.files().iter().map(file_line)).join("\n")];
+        let sources = update
+            .edited_sources()
+            .map(|path| format!("edit    {path} (deletes checks_first)"));
+        let lines = update.files().iter().map(file_line).chain(sources);
+        let mut paragraphs = vec![Vec::from_iter(lines).join("\n")];
         for changes in update.changes().chunk_by(|a, b| a.version == b.version) {
             let mut lines = vec![format!("Changes in behaviour in {}:", changes[0].version)];
             lines.extend(
@@ -140,7 +150,10 @@ fn file_line(file: &FileUpdate) -> String {
 impl From<SdkError> for Failure {
     fn from(error: SdkError) -> Self {
         let exit = match error {
-            SdkError::Edited(_) | SdkError::Newer { .. } | SdkError::Busy(_) => Exit::Conflict,
+            SdkError::Edited(_)
+            | SdkError::Timers(_)
+            | SdkError::Newer { .. }
+            | SdkError::Busy(_) => Exit::Conflict,
             SdkError::NoCopy(_) => Exit::Usage,
             _ => Exit::Other,
         };

@@ -26,6 +26,12 @@ pub struct Draws {
 }
 
 impl Draws {
+    /// Returns all bytes of a stream.
+    pub fn whole(stream: u32) -> Self {
+        let (from, to) = (0, u64::MAX);
+        Self { stream, from, to }
+    }
+
     /// Returns true if the range is empty.
     pub fn is_empty(&self) -> bool {
         self.from >= self.to

@@ -19,6 +19,7 @@ pub mod migration;
 mod printable;
 pub mod rows;
 mod schema;
+pub mod timer_names;
 pub mod timer_values;
 mod well_formed;
 
@@ -37,10 +38,12 @@ pub use message::{
 };
 pub use method::{
     Effect, Ending, MAX_TOPIC_BYTES, Origin, Returned, is_topic, method_of, read_returns,
+    read_returns_before_version5,
 };
 pub use printable::printable;
 pub use schema::{
     BadCall, Definition, FILL_INDEXES, MAX_SCHEMA_BYTES, Method, MethodKind, Mismatch, ON_MEMBERS,
     ON_START, Outline, Parameter, Primitive, Schema, SchemaError, Topic, Type,
 };
+pub use timer_names::timer_call;
 pub use well_formed::well_formed;

@@ -213,6 +213,12 @@ pub trait Machine: Send + fmt::Debug {
         false
     }
 
+    /// Returns true if the machine has no methods, and the caller of [`apply`](Self::apply) must undo each command
+    /// that it refuses. All replicas agree on this.
+    fn undoes_refusals(&self) -> bool {
+        false
+    }
+
     /// Sets the caller of the next command or query, if known.
     fn set_caller(&mut self, caller: Option<&[u8]>) {
         let _ = caller;
@@ -223,7 +229,8 @@ pub trait Machine: Send + fmt::Debug {
         Draws::default()
     }
 
-    /// Makes the next call draw `draws` and then the stream `spare`. Used only in replays alongside an fsm.
+    /// Makes the next call draw `draws` and then the stream `spare`. Otherwise `apply` draws from the
+    /// stream whose number is the count of the entry's earlier calls.
     fn set_draws(&mut self, draws: Draws, spare: u32) {
         let _ = (draws, spare);
     }

@@ -4,9 +4,10 @@
 //! returns:  m u32 | m x (status u8 | bytes | if the status is 0: k u32 | k x effect)
 //! status:   0 ok, 1 refused, 2 not yet, 3 bad call; plus 128 if the memory must be put back
 //! effect:   0 u8 | topic bytes | data bytes      an event
-//!           1 u8 | due u64 | command bytes       sets or moves a timer
-//!           2 u8 | command bytes                 cancels it
+//!           1 u8 | due u64 | command bytes       cancels the equal timers, and adds one
+//!           2 u8 | command bytes                 cancels the equal timers
 //!           3 u8 | link bytes | command bytes | when u8 | unless that is 0: callback bytes      a message
+//!           4 u8 | due u64 | command bytes       adds a timer
 //! bytes:    len u32 | so many bytes              little-endian, unpadded
 //! ```
 //!
@@ -16,12 +17,15 @@
 use bytes::Bytes;
 
 use crate::frame::{Reader, check_reply_size};
-use crate::{Callback, FrameError, Limits, Message};
+use crate::{Callback, FrameError, Limits, Message, Reply};
 
 /// The maximum length of a topic. Part of the semantics.
 pub const MAX_TOPIC_BYTES: usize = 256;
 
 const UNDO: u8 = 128;
+
+/// The kind of [`Effect::Add`].
+const ADD: u8 = 4;
 
 /// Where the commands of one call come from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -74,10 +78,26 @@ impl Origin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Returned {
     pub ending: Ending,
-    /// Whether the command did not succeed but may have changed the state. Such a command ends the call.
+    /// Whether the command did not succeed but may have changed the state. The results after such a command are void.
     pub needs_undo: bool,
     /// The effects, which are empty unless the command succeeded.
     pub effects: Vec<Effect>,
+}
+
+impl Returned {
+    /// Converts the reply of a machine without methods. See
+    /// [`Machine::undoes_refusals`](crate::Machine::undoes_refusals).
+    pub fn of_reply(reply: Reply, undoes_refusals: bool) -> Self {
+        let (ending, needs_undo) = match reply {
+            Reply::Ok(bytes) => (Ending::Ok(bytes), false),
+            Reply::Refused(bytes) => (Ending::Refused(bytes), undoes_refusals),
+        };
+        Self {
+            ending,
+            needs_undo,
+            effects: Vec::new(),
+        }
+    }
 }
 
 /// How a method has ended.
@@ -114,12 +134,15 @@ impl Ending {
 pub enum Effect {
     /// Emits an event to the topic's watchers.
     Emit { topic: Bytes, data: Bytes },
-    /// Sets a timer for `due`, in nanoseconds since the Unix epoch. The command's bytes identify the timer.
+    /// Sets a timer for `due`, in nanoseconds since the Unix epoch, in place of all equal timers.
     Set { due: u64, command: Bytes },
-    /// Removes the timer with this command, if there is one.
+    /// Removes all timers that equal this command.
     Cancel { command: Bytes },
     /// Sends a call on a link.
     Send(Message),
+    /// Sets a timer and keeps the equal timers. The host turns it into a [`Set`](Self::Set) with an unused
+    /// [name](crate::timer_names) before it records the effect.
+    Add { due: u64, command: Bytes },
 }
 
 impl Effect {
@@ -127,7 +150,9 @@ impl Effect {
     pub fn size(&self) -> usize {
         match self {
             Self::Emit { topic, data } => topic.len() + data.len(),
-            Self::Set { command, .. } | Self::Cancel { command } => command.len(),
+            Self::Set { command, .. } | Self::Add { command, .. } | Self::Cancel { command } => {
+                command.len()
+            }
             Self::Send(message) => message.size(),
         }
     }
@@ -173,6 +198,24 @@ pub fn read_returns(
     }
     reader.end()?;
     Ok(all)
+}
+
+/// Like [`read_returns`], for a plugin that does not import `version5`. Earlier releases also run such a plugin, and
+/// they do not know [`Effect::Add`].
+///
+/// # Errors
+/// Fails if the guest violated the contract, which makes the call a bad result.
+pub fn read_returns_before_version5(
+    frame: &Bytes,
+    commands: usize,
+    limits: &Limits,
+) -> Result<Vec<Returned>, FrameError> {
+    let all = read_returns(frame, commands, limits)?;
+    let is_add = |effect: &Effect| matches!(effect, Effect::Add { .. });
+    match all.iter().position(|one| one.effects.iter().any(is_add)) {
+        Some(ordinal) => Err(FrameError::Effect { ordinal, kind: ADD }),
+        None => Ok(all),
+    }
 }
 
 fn read_outcome(
@@ -247,6 +290,10 @@ fn read_effects(
                     _ => return Err(FrameError::Effect { ordinal, kind: 3 }),
                 },
             }),
+            [ADD] => Effect::Add {
+                due: u64::from_le_bytes(reader.array()?).max(1),
+                command: read_counted(reader, EFFECT_OVERHEAD)?,
+            },
             [kind] => return Err(FrameError::Effect { ordinal, kind }),
         });
     }
@@ -296,6 +343,18 @@ mod tests {
             },
         ];
         assert_eq!(read[0].effects, wanted);
+    }
+
+    #[test]
+    fn only_a_plugin_of_version_5_adds_timers() {
+        let add = [vec![4], 7u64.to_le_bytes().to_vec(), bytes(b"tick")].concat();
+        let frame = counted(&[ok(&[add])]).into();
+        let read = read_returns(&frame, 1, &Limits::default()).expect("sound");
+        let command = "tick".into();
+        assert_eq!(read[0].effects, [Effect::Add { due: 7, command }]);
+        let (ordinal, kind) = (0, 4);
+        let read = read_returns_before_version5(&frame, 1, &Limits::default());
+        assert_eq!(read, Err(FrameError::Effect { ordinal, kind }));
     }
 
     #[test]

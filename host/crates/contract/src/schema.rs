@@ -66,7 +66,8 @@ pub struct Method {
     pub open_params: Option<Type>,
     #[serde(default)]
     pub result: Type,
-    /// The method changes nothing before it refuses or waits, so that nothing has to be undone.
+    /// The method changes nothing before it refuses or waits, so that nothing has to be undone. Only
+    /// plugins that were built with an SDK before 0.5 declare this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_first: bool,
 }

@@ -27,7 +27,8 @@ world adapter {
 const WASI: &str = "wasi_snapshot_preview1";
 
 /// Returns the contract without the imports marked as unused, for toolchains that import every interface. A plugin that
-/// imports `caller` cannot receive batches, and `methods`, `store` and `rows` each require a cluster feature.
+/// imports `caller` cannot receive batches, `methods`, `store` and `rows` each require a cluster feature, and
+/// `version5` changes the rules for which an older SDK was written.
 pub(crate) fn contract(imports: &[(&str, bool)]) -> String {
     let unused = imports.iter().filter(|(_, is_used)| !is_used);
     unused.fold(CONTRACT.to_owned(), |contract, (name, _)| {

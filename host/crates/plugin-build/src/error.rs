@@ -60,6 +60,13 @@ pub enum BuildError {
         /// The tool's name.
         program: &'static str,
     },
+    /// These sources declare `checks_first`, which the project's SDK no longer has.
+    #[error(
+        "`checks_first` no longer exists, because every refusal is undone. Run `coracle sdk update` to delete it \
+         from {}",
+        .0.join(", ")
+    )]
+    ChecksFirst(Vec<String>),
     /// The compiled module does not implement the plugin contract.
     #[error("cannot convert the program to a plugin: {0}")]
     Component(String),

@@ -109,6 +109,7 @@ impl Project {
     /// # Errors
     /// Fails if a tool is missing or fails, or the output does not implement the plugin contract.
     pub fn build(&self, quick: bool) -> Result<Vec<u8>, BuildError> {
+        self.check_sources()?;
         (self.language.build)(&self.folder, quick)
     }
 }

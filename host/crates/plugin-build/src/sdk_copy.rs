@@ -7,6 +7,7 @@ mod files;
 mod lock_file;
 mod plan;
 mod release;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -35,6 +36,19 @@ impl Project {
     pub(crate) fn record_sdk(&self) -> Result<(), BuildError> {
         let lock = Release::current(self.language).lock_file();
         write(&self.folder.join(LOCK_FILE), lock.to_string())
+    }
+
+    /// Fails if a source declares `checks_first`, although the project's SDK no longer has it. Most compilers would
+    /// report that without the repair.
+    pub(crate) fn check_sources(&self) -> Result<(), BuildError> {
+        // `sdk_warning` reports a project that cannot be compared.
+        let update = self.plan_sdk_update().ok();
+        let update = update.filter(|update| update.has_version5);
+        let paths = update.iter().flat_map(SdkUpdate::edited_sources);
+        match Vec::from_iter(paths.map(str::to_owned)) {
+            paths if paths.is_empty() => Ok(()),
+            paths => Err(BuildError::ChecksFirst(paths)),
+        }
     }
 
     /// Returns a warning unless the copy is current, or the project has no copy.

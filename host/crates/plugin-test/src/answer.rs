@@ -204,7 +204,7 @@ impl Change {
         let timer = |command: &[u8], what: &str| ('@', [command, b" ", what.as_bytes()].concat());
         match self {
             Self::Effect(Effect::Emit { topic, data }) => ('~', [topic, &b" "[..], data].concat()),
-            Self::Effect(Effect::Set { due, command }) => {
+            Self::Effect(Effect::Set { due, command } | Effect::Add { due, command }) => {
                 let seconds = due.saturating_sub(START_SECONDS * SECOND) as f64 / SECOND as f64;
                 timer(command, &format!("is scheduled for second {seconds}"))
             }

@@ -162,11 +162,12 @@ rules! {
         "Queries run on a copy of the state, so their changes are lost. Use a command instead.",
     RefusedWrites "refused-writes"
         "A refused command changed the state."
-        "Validate the command before changing the state.",
+        "Run `coracle sdk update` and rebuild the plugin, so that every refusal is undone. Without an SDK, \
+         validate the command before changing the state.",
     ChecksFirst "checks-first"
         "A method that declares `checks_first` changed the state, and then refused or waited."
-        "Nodes do not roll back such a method. Validate everything before the first change, or remove \
-         `checks_first`.",
+        "Nodes do not roll back such a method. Run `coracle sdk update` and rebuild the plugin, so that \
+         every refusal is undone.",
     Events "events"
         "The events of a step do not match the script or the schema."
         "Fix the plugin, or update the script. If a step has `~` lines, they must list all of its events in order.",

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use coracle_contract::rows::Rows;
 use coracle_contract::{
-    Environment, Fault, Image, Machine as _, MachineSpec, Origin, Reply, Returned, Sink, Source,
+    Draws, Environment, Fault, Image, Machine as _, MachineSpec, Origin, Reply, Returned, Sink,
+    Source,
 };
 use coracle_runtime::{Instance, Plugin};
 
@@ -73,13 +74,13 @@ impl Guest {
         })
     }
 
-    /// Applies commands to a machine without methods. These commands are never rolled back.
+    /// Applies commands to a machine whose refusals are never rolled back.
     pub(crate) fn apply(&mut self, at: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
         self.instance.set_caller(Some(CALLER.as_bytes()));
         self.metered(|instance| instance.apply(at, frame))
     }
 
-    /// Calls methods. After a fault, the only valid operation is [`undo`](Self::undo).
+    /// Makes a call that can be rolled back. After a fault, the only valid operation is [`undo`](Self::undo).
     pub(crate) fn call(
         &mut self,
         at: &Environment,
@@ -87,8 +88,7 @@ impl Guest {
         origin: Origin,
     ) -> Result<Vec<Returned>, Fault> {
         let shortened = self.shorten_tail(at);
-        self.instance.set_caller(caller(&origin));
-        let called = |instance: &mut Instance| instance.call(at, &frame, origin.clone());
+        let called = |instance: &mut Instance| call(instance, at, &frame, &origin);
         let returned = shortened.and_then(|()| self.metered(called));
         self.tail.push((*at, frame, origin));
         returned
@@ -100,8 +100,7 @@ impl Guest {
         self.instance = self.base.instance(&self.plugin, &self.spec)?;
         self.instance.set_caller(Some(CALLER.as_bytes()));
         for (at, frame, origin) in &self.tail {
-            self.instance.set_caller(caller(origin));
-            self.instance.call(at, frame, origin.clone())?;
+            call(&mut self.instance, at, frame, origin)?;
         }
         // Refusals often come in runs, so take a snapshot to make the next rollback cheap.
         let is_at_image = self.tail.is_empty() && matches!(self.base, Base::Image(_));
@@ -151,6 +150,10 @@ impl Guest {
         result
     }
 
+    pub(crate) fn undoes_refusals(&self) -> bool {
+        self.instance.undoes_refusals()
+    }
+
     pub(crate) fn asks_caller(&self) -> bool {
         self.instance.asks_caller()
     }
@@ -164,8 +167,21 @@ impl Guest {
     }
 }
 
-fn caller(origin: &Origin) -> Option<&[u8]> {
-    origin.client(0).or(Some(CALLER.as_bytes()))
+fn call(
+    instance: &mut Instance,
+    at: &Environment,
+    frame: &[u8],
+    origin: &Origin,
+) -> Result<Vec<Returned>, Fault> {
+    instance.set_caller(origin.client(0).or(Some(CALLER.as_bytes())));
+    if !instance.undoes_refusals() {
+        return instance.call(at, frame, origin.clone());
+    }
+    instance.set_draws(Draws::whole(origin.stream), origin.stream);
+    let replies = instance.apply(at, frame)?.into_iter();
+    Ok(replies
+        .map(|reply| Returned::of_reply(reply, true))
+        .collect())
 }
 
 struct Memory(Vec<u8>);

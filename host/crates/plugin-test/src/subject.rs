@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use coracle_contract::{
     Effect, Ending, Environment, Explanation, FILL_INDEXES, FailureClass, Fault, HitLimit, Limits,
-    MachineSpec, MessageAnswer, ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
+    MachineSpec, MessageAnswer, ON_MEMBERS, ON_START, Origin, Returned, Schema, timer_names,
+    write_commands,
 };
 use coracle_runtime::Plugin;
 
@@ -159,7 +160,7 @@ impl Subject {
         caller: &str,
         commands: &[&[u8]],
     ) -> Result<Vec<Answer>, Fault> {
-        if self.schema.is_none() {
+        if self.schema.is_none() && !self.guest.undoes_refusals() {
             let replies = self.guest.apply(at, &frame(commands))?;
             return Ok(replies.into_iter().map(Answer::from).collect());
         }
@@ -180,9 +181,9 @@ impl Subject {
             let clients = repeat_n(Some(caller.as_bytes()), end - done);
             let origin = Origin::of_clients(first.wrapping_add(done as u32), clients);
             let mut returned = self.call(at, &commands[done..end], origin)?;
-            if let Some(last) = returned.pop_if(|last| last.needs_undo) {
+            if let Some(place) = returned.iter().position(|one| one.needs_undo) {
                 self.guest.undo()?;
-                undone.push((done + returned.len(), last.ending));
+                undone.push((done + place, returned.swap_remove(place).ending));
                 continue;
             }
             for returned in returned {
@@ -260,7 +261,10 @@ impl Subject {
     }
 
     /// Applies the effects of a call that was not rolled back.
-    fn keep(&mut self, returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
+    fn keep(&mut self, mut returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
+        if let Some(timer) = by {
+            timer_names::replace_pending_at_start(&timer.command, &mut returned.effects);
+        }
         for effect in &returned.effects {
             if let Some(schema) = self.schema.as_ref().filter(|schema| schema.timers_by_value) {
                 self.pending.timers.cancel_equal(effect, schema);

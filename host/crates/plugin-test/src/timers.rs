@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_contract::timer_values::TimerIndex;
-use coracle_contract::{Effect, FILL_INDEXES, MethodKind, Schema, method_of};
+use coracle_contract::{
+    Effect, FILL_INDEXES, MethodKind, Schema, method_of, timer_call, timer_names,
+};
 use serde_json::Map;
 
 use crate::subject::SECOND;
@@ -20,6 +22,7 @@ const MAX_DEPTH: u32 = 100;
 /// A pending timer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Timer {
+    /// The call, without the number that the timer's name may have.
     pub(crate) command: Bytes,
     pub(crate) due: u64,
     /// The number of timers that led to this timer by setting each other with no delay.
@@ -48,7 +51,8 @@ type Place = (u64, u64);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Timers {
     places: BTreeMap<Bytes, Place>,
-    pending: BTreeMap<Place, Timer>,
+    /// Each timer with its name.
+    pending: BTreeMap<Place, (Bytes, Timer)>,
     set: u64,
     bytes: u64,
     by_value: Option<TimerIndex>,
@@ -65,18 +69,23 @@ impl Timers {
 
     /// Applies an effect that sets or cancels a timer. `by` is the timer whose method produced the effect, if any.
     pub(crate) fn take(&mut self, effect: &Effect, now: u64, by: Option<&Timer>) {
-        match effect {
-            Effect::Set { due, command } => {
-                // Never postpone a backfill, so that an index of any size is ready before the next step.
-                let by = by.filter(|by| *due <= now && !by.fills_indexes());
-                let depth = by.map_or(0, |by| by.depth + 1);
-                match depth {
-                    MAX_DEPTH => self.insert(command, *due, now.saturating_add(SECOND), 0),
-                    _ => self.insert(command, *due, now.max(*due), depth),
-                }
+        if let Effect::Set { command, .. } | Effect::Cancel { command } = effect {
+            for name in timer_names::names_of(&self.places, command) {
+                self.cancel(&name);
             }
-            Effect::Cancel { command } => self.cancel(command),
-            Effect::Emit { .. } | Effect::Send(_) => {}
+        }
+        let (Effect::Set { due, command } | Effect::Add { due, command }) = effect else {
+            return;
+        };
+        let name = match self.places.contains_key(command) {
+            true => timer_names::numbered(command, self.set),
+            false => command.clone(),
+        };
+        // Never postpone a backfill, so that an index of any size is ready before the next step.
+        let by = by.filter(|by| *due <= now && !by.fills_indexes());
+        match by.map_or(0, |by| by.depth + 1) {
+            MAX_DEPTH => self.insert(&name, *due, now.saturating_add(SECOND), 0),
+            depth => self.insert(&name, *due, now.max(*due), depth),
         }
     }
 
@@ -110,11 +119,11 @@ impl Timers {
         self.bytes += OVERHEAD + command.len() as u64;
         self.places.insert(command.clone(), (ready, self.set));
         let timer = Timer {
-            command,
+            command: command.slice_ref(timer_call(&command)),
             due,
             depth,
         };
-        self.pending.insert((ready, self.set), timer);
+        self.pending.insert((ready, self.set), (command, timer));
     }
 
     pub(crate) fn cancel(&mut self, command: &[u8]) {
@@ -135,14 +144,14 @@ impl Timers {
     /// Removes the earliest timer if it is due by `until`, and returns it with its firing time.
     pub(crate) fn pop(&mut self, until: u64) -> Option<(u64, Timer)> {
         let ready = self.next().filter(|ready| *ready <= until)?;
-        let (_, timer) = self.pending.pop_first()?;
-        self.cancel(&timer.command);
+        let (_, (name, timer)) = self.pending.pop_first()?;
+        self.cancel(&name);
         Some((ready, timer))
     }
 
     /// Returns the first timer command that does not match `schema`, and the reason.
     pub(crate) fn first_mismatch(&self, schema: &Schema) -> Option<(&Bytes, String)> {
-        let mut all = self.pending.values();
+        let mut all = self.pending.values().map(|(_, timer)| timer);
         all.find_map(|timer| Some((&timer.command, schema_mismatch(schema, &timer.command)?)))
     }
 }
@@ -193,6 +202,23 @@ mod tests {
         assert_eq!(timers.bytes(), OVERHEAD + 5);
         assert_eq!(fired(&mut timers, 40), [(40, "moved".into())]);
         assert_eq!((timers.len(), timers.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn added_timers_all_fire_unless_they_are_replaced() {
+        let add = |due| Effect::Add {
+            due,
+            command: "a {}".into(),
+        };
+        let mut timers = Timers::default();
+        for effect in [add(20), add(30), add(40), add(50)] {
+            timers.take(&effect, 10, None);
+        }
+        let wanted = [(20, "a {}".into()), (30, "a {}".into())];
+        assert_eq!(fired(&mut timers, 30), wanted);
+        timers.take(&set("a {}", 60), 30, None);
+        assert_eq!(fired(&mut timers, 99), [(60, "a {}".into())]);
+        assert_eq!(timers.bytes(), 0);
     }
 
     #[test]

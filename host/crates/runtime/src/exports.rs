@@ -19,7 +19,7 @@ use crate::epoch::Epoch;
 use crate::fault::classify;
 use crate::image::{Body, Memory, Obstacle, Segments, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
-use crate::inspect::{CALLER, MACHINE, METHODS, ROWS, STORE};
+use crate::inspect::{CALLER, MACHINE, METHODS, ROWS, STORE, VERSION5};
 use crate::libraries::Loaded;
 use crate::lines::Lines;
 use crate::log_limiter::{LogHandle, LogLimiter, Speaker};
@@ -133,6 +133,8 @@ pub(crate) struct Guest {
     pub(crate) imports_store: bool,
     /// Whether the plugin's imports need the feature `rows`.
     pub(crate) imports_rows: bool,
+    /// Whether the plugin has selected the rules of release 0.5.
+    pub(crate) imports_version5: bool,
     /// The schema, if the plugin has declared methods.
     pub(crate) schema: Option<Arc<Schema>>,
     /// The number of globals in an image, or the reason why the plugin cannot be imaged.
@@ -195,6 +197,7 @@ impl Guest {
             imports_methods: imports(METHODS),
             imports_store: imports(STORE) || imports(ROWS),
             imports_rows: imports(ROWS),
+            imports_version5: imports(VERSION5),
             schema: None,
             pre: linked.map_err(|error| StageError::Contract(format!("{error:#}")))?,
             globals,

@@ -34,12 +34,16 @@ pub(crate) const STORE: &str = "coracle:fsm/store";
 /// The interface for faster access to tables, which needs the feature `rows`.
 pub(crate) const ROWS: &str = "coracle:fsm/rows";
 
+/// The interface that selects the rules of release 0.5, which needs that cluster version.
+pub(crate) const VERSION5: &str = "coracle:fsm/version5";
+
 /// Interfaces of the contract that a plugin may import, of any patch version.
 const CONTRACT_IMPORTS: &[&str] = &[
     CALLER,
     METHODS,
     STORE,
     ROWS,
+    VERSION5,
     "coracle:fsm/environment",
     "coracle:fsm/log",
     "coracle:fsm/state",

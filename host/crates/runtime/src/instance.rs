@@ -14,7 +14,7 @@ use coracle_contract::rows::{MAX_VALUE_BYTES, Rows};
 use coracle_contract::{
     Draws, Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Image, Limits,
     Machine, MachineSpec, OUTCOME_HEADER, Origin, Reply, Returned, Schema, Sink, Source,
-    read_commands, read_outcomes, read_returns,
+    read_commands, read_outcomes, read_returns, read_returns_before_version5,
 };
 use coracle_os::page_faults;
 use wasmtime::Store;
@@ -481,8 +481,12 @@ impl Machine for Instance {
             .is_none_or(|output| output.is_silent());
         let logged = group.filter(|_| !self.slack && !is_silent && timer_log::is_wanted());
         let logged = logged.map(|group| (group, origin.clone()));
+        let read = match self.guest.imports_version5 {
+            true => read_returns,
+            false => read_returns_before_version5,
+        };
         let returned = self.with_commands(|instance| {
-            instance.call_apply(environment, frame, Some(origin), read_returns)
+            instance.call_apply(environment, frame, Some(origin), read)
         });
         if let Some((group, origin)) = logged {
             let call = (environment, &origin, frame);
@@ -623,6 +627,10 @@ impl Machine for Instance {
 
     fn set_limits(&mut self, limits: &Limits) {
         self.store.data_mut().set_limits(limits);
+    }
+
+    fn undoes_refusals(&self) -> bool {
+        self.guest.imports_version5 && self.guest.schema.is_none()
     }
 
     fn asks_caller(&self) -> bool {

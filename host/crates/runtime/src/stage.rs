@@ -284,6 +284,11 @@ impl Plugin {
         self.guest.imports_rows
     }
 
+    /// Whether the plugin runs only in a cluster that has adopted version 0.5.
+    pub fn imports_version5(&self) -> bool {
+        self.guest.imports_version5
+    }
+
     /// Returns the plugin's declared version.
     pub fn version(&self) -> &str {
         &self.version

@@ -90,7 +90,7 @@ fn ending(ending: &Ending) -> String {
 
 fn effect(effect: &Effect, now: u64) -> Option<String> {
     match effect {
-        Effect::Set { due, command } => {
+        Effect::Set { due, command } | Effect::Add { due, command } => {
             let seconds = due.saturating_sub(now) as f64 / 1e9;
             Some(format!("{} is set, due in {seconds} s", shown(command)))
         }

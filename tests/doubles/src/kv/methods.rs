@@ -8,6 +8,7 @@
 //! | `note TEXT` | nothing, so that commands can differ |
 //! | `emit TOPIC DATA` | an event |
 //! | `at TIME COMMAND`, `after NANOS COMMAND`, `cancel COMMAND` | timers; `,` stands for the `;` of their command |
+//! | `also NANOS COMMAND` | like `after`, but keeps the equal timers |
 //! | `again NANOS` | a timer for the command itself |
 //! | `every NANOS` | like `again`, but relative to the command's own due time |
 //! | `due` | answers the time of the timer that runs, or 0 |
@@ -189,7 +190,7 @@ impl NativeKv {
                 let letters = "x".repeat(number(rest) as usize);
                 return Ok(Ending::Ok(format!("\"{letters}\"").into()));
             }
-            "emit" | "at" | "after" | "again" | "every" | "cancel" => {
+            "emit" | "at" | "also" | "after" | "again" | "every" | "cancel" => {
                 call.effect(command, name, rest)
             }
             "due" => return Ok(Ending::Ok(call.origin.due.unwrap_or(0).to_string().into())),
@@ -263,7 +264,7 @@ impl Call<'_> {
                 return self.effects.push(Effect::Cancel { command });
             }
             "at" => (number(first), timer(second)),
-            "after" => (later, timer(second)),
+            "after" | "also" => (later, timer(second)),
             "every" => {
                 let due = self.origin.due.unwrap_or(self.environment.time);
                 (due.saturating_add(number(first)), text(own))
@@ -271,7 +272,10 @@ impl Call<'_> {
             _ => (later, text(own)),
         };
         let due = due.max(1);
-        self.effects.push(Effect::Set { due, command });
+        self.effects.push(match name {
+            "also" => Effect::Add { due, command },
+            _ => Effect::Set { due, command },
+        });
     }
 }
 

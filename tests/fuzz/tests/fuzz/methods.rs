@@ -101,6 +101,9 @@ fn frame(all: &[Returned]) -> Vec<u8> {
             Effect::Set { due, command } => {
                 [vec![1], due.to_le_bytes().into(), counted(command)].concat()
             }
+            Effect::Add { due, command } => {
+                [vec![4], due.to_le_bytes().into(), counted(command)].concat()
+            }
             Effect::Cancel { command } => [vec![2], counted(command)].concat(),
             Effect::Send(it) => {
                 let callback = it.callback.as_ref().map_or(vec![0], |callback| {
@@ -135,6 +138,10 @@ fn returns() {
             command: a(),
         },
         Effect::Cancel { command: a() },
+        Effect::Add {
+            due: 8,
+            command: a(),
+        },
     ];
     let sends = [None, Some(false), Some(true)].map(|when| {
         Effect::Send(Message {

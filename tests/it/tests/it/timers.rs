@@ -20,7 +20,9 @@ fn timers_come_once_and_in_order_when_the_leader_is_killed() {
     for (id, ms) in [(1, 3_600_000), (2, 3_600_000), (3, 3_600_000)] {
         schedule(&cluster, "ring", id, ms);
     }
-    call(&cluster, "unschedule", json!({"method": "ring", "id": 2}));
+    for id in 1..=3 {
+        call(&cluster, "unschedule", json!({"method": "ring", "id": id}));
+    }
     // Reschedule each timer later than the previous one. The method traps if it fires early.
     schedule(&cluster, "ring", 3, 1000);
     schedule(&cluster, "ring", 1, 1500);
@@ -30,6 +32,22 @@ fn timers_come_once_and_in_order_when_the_leader_is_killed() {
     let timers = cluster.run(probe(&cluster).timers()).unwrap();
     assert_eq!((timers.pending, timers.failed), (0, 0));
     cluster.converged_chain("probe");
+}
+
+#[test]
+fn equal_timers_all_fire_or_are_all_cancelled() {
+    let cluster = probe::start(1, "");
+    for _ in 0..3 {
+        schedule(&cluster, "ring", 1, 3_600_000);
+    }
+    let listed = cluster.coracle_ok(&["timers", "probe"]);
+    assert_eq!(listed.matches(r#"{"id":1}"#).count(), 3, "{listed}");
+    assert!(!listed.contains(" #"), "{listed}");
+    schedule(&cluster, "ring", 1, 0);
+    until(&cluster, "rang", &json!([1]));
+    assert_eq!(cluster.run(probe(&cluster).timers()).unwrap().pending, 3);
+    call(&cluster, "unschedule", json!({"method": "ring", "id": 1}));
+    assert_eq!(cluster.run(probe(&cluster).timers()).unwrap().pending, 0);
 }
 
 #[test]

@@ -10,7 +10,7 @@ static answer sell(void) {
 }
 
 static const coracle_method methods[] = {
-    CORACLE_COMMAND(sell, .checks_first = true),
+    CORACLE_COMMAND(sell),
 };
 
 CORACLE_METHODS(methods, sold)

@@ -191,8 +191,6 @@ func (b *Bell) Note(note Note) (int, error) {
 	return len(b.Noted), finish(note.End, note.Text)
 }
 
-func (b *Bell) Hasty(note Note) (int, error) { return b.Note(note) }
-
 func (b *Bell) Plan(plan Plan) {
 	b.Planned = time.Now()
 	for at, name := range plan.Names {
@@ -250,8 +248,6 @@ func (b *Bell) Write(write Write) (int, error) {
 	}
 	return b.Items.Len(), finish(write.End, "write")
 }
-
-func (b *Bell) WriteHastily(write Write) (int, error) { return b.Write(write) }
 
 func (b *Bell) Rank(args struct{ Key string }) *int {
 	if row := b.Items.Get(args.Key); row != nil {
@@ -421,8 +417,8 @@ func main() {
 	b := &Bell{}
 	coracle.Enum[Level]("low", "high")
 	coracle.Serve(b,
-		coracle.Command(b.Note), coracle.Command(b.Hasty).ChecksFirst(), coracle.Command(b.Plan),
-		coracle.Command(b.Write), coracle.Command(b.WriteHastily).ChecksFirst(), coracle.Command(b.Book),
+		coracle.Command(b.Note), coracle.Command(b.Plan),
+		coracle.Command(b.Write), coracle.Command(b.Book),
 		coracle.Command(b.Post), coracle.Command(b.Echo), coracle.Command(b.Nest),
 		coracle.Command(b.SetMode), coracle.Command(b.SetPrice),
 		coracle.Command(b.Visit), coracle.Query(b.Visited), coracle.Query(b.VisitedSince),

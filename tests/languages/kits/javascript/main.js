@@ -21,10 +21,8 @@ const Answered = { tag: String, answer: Answer };
 export default class Bell {
   static commands = {
     note: { takes: Note },
-    hasty: { takes: Note, checksFirst: true },
     plan: { takes: { names: [String], millis: [Integer] } },
     write: { takes: Write },
-    write_hastily: { takes: Write, checksFirst: true },
     book: { takes: { hall: String, numbers: [Integer] } },
     post: { takes: { link: String, method: String, args: Object, tag: String, "callback?": String, "end?": String } },
     visit: { takes: { ...Visit, millis: Integer, zone: Integer } },
@@ -106,10 +104,6 @@ export default class Bell {
     return this.#noted.length;
   }
 
-  async hasty(note) {
-    return this.note(await note);
-  }
-
   plan({ names, millis }) {
     this.planned = new Date().getTime();
     names.forEach((name, place) => (millis[place] < 0 ? cancel("ring", { name }) : after(millis[place] / 1000, "ring", { name })));
@@ -149,10 +143,6 @@ export default class Bell {
     }
     finish(end, "write");
     return this.items.size;
-  }
-
-  write_hastily(args) {
-    return this.write(args);
   }
 
   rank({ key }) {

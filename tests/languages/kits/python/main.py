@@ -124,10 +124,6 @@ class Bell:
         finish(end, text)
         return len(self.noted)
 
-    @command(checks_first=True)
-    def hasty(self, text: str, end: str = "") -> int:
-        return self.note(text, end)
-
     @command
     def plan(self, names: list[str], millis: list[int]) -> None:
         self.planned = datetime.now(UTC).timestamp()
@@ -184,10 +180,6 @@ class Bell:
                     self.items.clear()
         finish(end, "write")
         return len(self.items)
-
-    @command(checks_first=True)
-    def write_hastily(self, changes: list[Change], end: str = "") -> int:
-        return self.write(changes, end)
 
     @query
     def rank(self, key: str) -> int | None:

@@ -130,11 +130,6 @@ methods! {
             finish(&end, &text).map(|()| self.noted.len())
         }
 
-        #[command(checks_first)]
-        fn hasty(&mut self, text: String, end: String = String::new(), context: &Context) -> Result<usize, Refusal> {
-            self.note(text, end, context)
-        }
-
         #[command]
         fn plan(&mut self, names: Vec<String>, millis: Vec<i32>, context: &Context) {
             self.planned = context.time();
@@ -203,11 +198,6 @@ methods! {
                 }
             }
             finish(&end, "write").map(|()| self.items.len())
-        }
-
-        #[command(checks_first)]
-        fn write_hastily(&mut self, changes: Vec<Change>, end: String = String::new()) -> Result<u64, Refusal> {
-            self.write(changes, end)
         }
 
         #[query]

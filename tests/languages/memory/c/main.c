@@ -112,7 +112,7 @@ static answer restore(FILE *source) {
 }
 
 static const coracle_method methods[] = {
-    CORACLE_COMMAND(perform), CORACLE_COMMAND(echo), CORACLE_COMMAND(reject, .checks_first = true),
+    CORACLE_COMMAND(perform), CORACLE_COMMAND(echo), CORACLE_COMMAND(reject),
     CORACLE_QUERY(inspect), CORACLE_QUERY(show), CORACLE_TIMER(answered),
 };
 

@@ -69,5 +69,5 @@ struct Pipe {
 };
 
 CORACLE_METHODS(Pipe,
-    command<&Pipe::perform>(), command<&Pipe::echo>(), command<&Pipe::reject>({.checks_first = true}),
+    command<&Pipe::perform>(), command<&Pipe::echo>(), command<&Pipe::reject>(),
     query<&Pipe::inspect>(), query<&Pipe::show>(), timer<&Pipe::answered>())

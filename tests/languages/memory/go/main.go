@@ -118,6 +118,6 @@ func (p *Pipe) Restore(source io.Reader) error {
 
 func main() {
 	p := &Pipe{}
-	coracle.Serve(p, coracle.Command(p.Perform), coracle.Command(p.Echo), coracle.Command(p.Reject).ChecksFirst(),
+	coracle.Serve(p, coracle.Command(p.Perform), coracle.Command(p.Echo), coracle.Command(p.Reject),
 		coracle.Query(p.Inspect), coracle.Query(p.Show), coracle.Query(p.Heap), coracle.Timer(p.Answered))
 }

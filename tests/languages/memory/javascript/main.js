@@ -8,7 +8,7 @@ const Text = { text: String };
 let leaked = null;
 
 export default class Pipe {
-  static commands = { perform: { takes: Step }, echo: { takes: Text }, reject: { takes: Text, checksFirst: true } };
+  static commands = { perform: { takes: Step }, echo: { takes: Text }, reject: { takes: Text } };
   static queries = { inspect: { takes: Step }, show: { takes: Text } };
   static timers = { answered: { takes: { key: Integer, answer: Answer } } };
 

@@ -80,7 +80,7 @@ class Pipe:
     def show(self, text: str) -> str:
         return text
 
-    @command(checks_first=True)
+    @command
     def reject(self, text: str) -> None:
         raise Refused(text)
 

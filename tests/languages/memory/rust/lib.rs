@@ -63,7 +63,7 @@ methods! {
             text
         }
 
-        #[command(checks_first)]
+        #[command]
         fn reject(&mut self, text: String) -> Result<(), Refusal> {
             Err(text.into())
         }

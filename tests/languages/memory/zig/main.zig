@@ -23,7 +23,6 @@ pub const Pipe = struct {
     pub const commands = .{ .perform, .echo, .reject };
     pub const queries = .{ .inspect, .show };
     pub const timers = .{.answered};
-    pub const checks_first = .{.reject};
 
     pub fn perform(pipe: *Pipe, step: Step) !u64 {
         const key = std.mem.asBytes(&step.key);

@@ -9,8 +9,9 @@ static answer remind(json *arguments) {
     if (!json_is(json_get(arguments, "text"), JSON_TEXT)) return refuse("want a text");
     if (!json_is(seconds, JSON_INTEGER) && !json_is(seconds, JSON_REAL)) return refuse("want seconds");
     double delay = seconds->kind == JSON_REAL ? seconds->real : seconds->integer;
-    // A timer is identified by its method and arguments. Drop `seconds`, so that `forget` needs only the text.
+    // A timer is cancelled by its method and arguments. Drop `seconds`, so that `forget` needs only the text.
     json_remove(arguments, seconds);
+    coracle_cancel("ring", arguments);
     coracle_after(delay, "ring", arguments);
     return ACCEPTED;
 }
@@ -37,7 +38,7 @@ static answer count(void) {
 }
 
 static const coracle_method methods[] = {
-    CORACLE_COMMAND(remind, .checks_first = true, .doc = "Rings with a text after some seconds."),
+    CORACLE_COMMAND(remind, .doc = "Rings with a text after some seconds."),
     CORACLE_COMMAND(forget),
     CORACLE_COMMAND(greedy),
     CORACLE_TIMER(ring),

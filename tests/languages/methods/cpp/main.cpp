@@ -14,7 +14,10 @@ struct Request {
 struct Reminder {
     std::int64_t rung = 0;
 
-    void remind(const Request& request) { coracle::after<&Reminder::ring>(request.seconds, {request.text}); }
+    void remind(const Request& request) {
+        coracle::cancel<&Reminder::ring>({request.text});
+        coracle::after<&Reminder::ring>(request.seconds, {request.text});
+    }
 
     void forget(const Note& note) { coracle::cancel<&Reminder::ring>(note); }
 
@@ -33,7 +36,7 @@ struct Reminder {
 };
 
 CORACLE_METHODS(Reminder,
-    command<&Reminder::remind>({.checks_first = true, .doc = "Rings with a text after some seconds."}),
+    command<&Reminder::remind>({.doc = "Rings with a text after some seconds."}),
     command<&Reminder::forget>(),
     command<&Reminder::greedy>(),
     timer<&Reminder::ring>(),

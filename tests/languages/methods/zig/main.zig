@@ -11,6 +11,7 @@ pub const Reminder = struct {
     const Text = struct { text: []const u8 };
 
     pub fn remind(_: *Reminder, args: struct { text: []const u8, seconds: u32 }) void {
+        coracle.cancel(.ring, .{ .text = args.text });
         coracle.after(.fromSeconds(args.seconds), .ring, .{ .text = args.text });
     }
 

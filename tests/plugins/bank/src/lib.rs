@@ -137,7 +137,7 @@ macro_rules! bank { ($($fields:tt)*) => { methods! {
         }
 
         /// Cashes the cheque named `id`, or waits until that cheque exists.
-        #[command(checks_first)]
+        #[command]
         fn collect(&mut self, id: String, to: usize, context: &Context) -> Result<Entry, Refusal> {
             let amount = self.cheques.remove(&id).ok_or_else(|| Wait(format!("cheque/{id}")))?;
             Ok(self.book("collect", &id, (BANK_ACCOUNT, to, amount), context))

@@ -82,7 +82,7 @@ methods! {
         }
 
         /// Refuses without changing the state.
-        #[command(checks_first)]
+        #[command]
         fn refuse_first(&mut self) -> Result<(), Refusal> {
             Err("no".into())
         }

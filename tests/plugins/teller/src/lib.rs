@@ -32,7 +32,7 @@ coracle_guest::methods! {
             self.accounts.entry(id).or_insert(amount);
         }
 
-        #[command(checks_first)]
+        #[command]
         fn deposit(&mut self, id: String, amount: u64, context: &Context) -> Result<u64, Refusal> {
             if setting(context, "closed") == Some(true) {
                 return Err("closed".into());
@@ -45,7 +45,7 @@ coracle_guest::methods! {
             self.balance(id)
         }
 
-        #[command(checks_first)]
+        #[command]
         fn transfer(&mut self, link: String = "savings".into(), source: String, target: String, amount: u64, context: &Context) -> Result<(), Refusal> {
             self.withdraw(&source, amount)?;
             self.books.sent += amount;
@@ -54,7 +54,7 @@ coracle_guest::methods! {
             Ok(())
         }
 
-        #[command(checks_first)]
+        #[command]
         fn charge(&mut self, link: String = "billing".into(), source: String, amount: u64, context: &Context) -> Result<(), Refusal> {
             self.withdraw(&source, amount)?;
             self.books.charged += amount;

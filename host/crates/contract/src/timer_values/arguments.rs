@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value};
 
 use super::scalars::{self, Format};
-use crate::{Method, Primitive, Type};
+use crate::{Method, Primitive, Type, timer_call};
 
 /// Bounds the work for a command by its size, because a tenant writes both the types and the values.
 const STEPS_PER_BYTE: usize = 64;
@@ -22,6 +22,7 @@ pub(super) struct Arguments {
 impl Arguments {
     /// Normalises a command's arguments. Returns `None` if they are not a JSON object, or take too many steps.
     pub(super) fn read(method: &Method, command: &[u8]) -> Option<Self> {
+        let command = timer_call(command);
         let (_, text) = str::from_utf8(command).ok()?.split_once(' ')?;
         let (json, numbers) = extract_numbers(text);
         let members: Map<String, Value> = serde_json::from_str(&json).ok()?;

@@ -15,6 +15,7 @@ use super::dormancy::Trap;
 use super::effects::{Change, Effects};
 use super::firing::{self, TimerSelection};
 use super::guest::Guest;
+use super::host_state::HostState;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::Lookahead;
@@ -70,6 +71,7 @@ impl CallApplier<'_> {
         if let Some(guide) = &guide {
             plan.withhold(&guide.withheld());
         }
+        let undoes_refusals = self.guest.live().is_some_and(Instance::undoes_refusals);
         let mut effects = if self.lookahead.skips(position.index) {
             // Take a snapshot soon, so that later replicas need not know about the skip.
             self.snapshots.make_urgent();
@@ -82,11 +84,18 @@ impl CallApplier<'_> {
         {
             let (commands, timers) = ((batch, &plan.calls()[..]), (host_state, &spec.limits));
             methods::call(self.guest, environment, commands, timers, failures)?
+        } else if let Some(spec) = self.replicated.spec().filter(|_| undoes_refusals) {
+            let (commands, no_timers) = ((batch, &plan.calls()[..]), HostState::default());
+            let timers = (&no_timers, &spec.limits);
+            methods::call(self.guest, environment, commands, timers, failures)?
         } else {
             batch::call(self.guest, environment, batch, &plan.calls(), failures)?
         };
         let applied = self.record_changes(environment, &mut effects);
-        let recorded = self.replicated.record(position, batch, plan, effects);
+        let mut recorded = self.replicated.record(position, batch, plan, effects);
+        // With the default record, counting the calls gives the same streams.
+        recorded.call_record.has_streams_by_ordinal =
+            undoes_refusals && recorded.call_record != CallRecord::default();
         if let Some(lockstep) = &mut self.lockstep {
             lockstep.note(
                 &recorded,

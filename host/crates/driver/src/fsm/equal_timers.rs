@@ -1,19 +1,42 @@
-//! Makes setting or cancelling a timer also cancel the timers whose arguments are equal but written differently.
+//! Translates the timer effects of a call, which refer to all equal timers, into effects on single names.
 //!
-//! The cancellations are added to the effects of the call, so all other code identifies a timer by its bytes.
+//! Two timers are equal if they make the same call, or if their arguments have the same values under the plugin's
+//! schema. Afterwards each effect sets or cancels one [name](timer_names), so all other code identifies a timer by its
+//! bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_contract::timer_values::{TimerIndex, TimerKey};
-use coracle_contract::{Effect, Returned, Schema};
+use coracle_contract::timer_values::{self, TimerIndex, TimerKey};
+use coracle_contract::{Effect, MachineSpec, Returned, Schema, timer_names};
 
 use super::timers::Timers;
+use super::verdict::Call;
 
-/// Maps a timer's key (its method and argument values) to the command that is now set, or `None` if cancelled.
-type Changes = BTreeMap<TimerKey, Option<Bytes>>;
+/// What equal timers have in common.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Identity {
+    Values(TimerKey),
+    Call(Bytes),
+}
+
+/// The changes to the timers of one identity.
+#[derive(Debug, Default)]
+struct EqualChanges {
+    /// Whether all timers from before these changes are cancelled.
+    has_cancelled: bool,
+    added: BTreeSet<Bytes>,
+}
+
+/// The changes by one or more calls.
+#[derive(Debug, Default)]
+struct Changes {
+    by_identity: BTreeMap<Identity, EqualChanges>,
+    /// How many names with a number were given out.
+    numbered: u64,
+}
 
 /// Tracks equal timers through the calls of one entry, whose effects are not yet in the table.
 #[derive(Debug)]
@@ -27,49 +50,119 @@ impl<'a> EqualTimers<'a> {
     pub(super) fn new(table: &'a Timers) -> Self {
         Self {
             table,
-            kept: Changes::new(),
-            last_call: Changes::new(),
+            kept: Changes::default(),
+            last_call: Changes::default(),
         }
     }
 
-    /// Inserts the cancellations into the effects of a call.
-    pub(super) fn add_cancellations(&mut self, returned: &mut [Returned], schema: &Arc<Schema>) {
-        self.last_call.clear();
-        let is_timer =
-            |effect: &Effect| matches!(effect, Effect::Set { .. } | Effect::Cancel { .. });
+    /// Rewrites the effects that `call` has returned.
+    pub(super) fn resolve(
+        &mut self,
+        call: &Call,
+        returned: &mut [Returned],
+        spec: &MachineSpec,
+        schema: &Arc<Schema>,
+    ) {
+        self.last_call = Changes::default();
+        let is_timer = |effect: &Effect| !matches!(effect, Effect::Emit { .. } | Effect::Send(_));
         for Returned { effects, .. } in returned {
             if !effects.iter().any(is_timer) {
                 continue;
             }
+            if let Some(timer) = call.timer() {
+                timer_names::replace_pending_at_start(timer, effects);
+            }
             let table = self.table;
-            table.with_value_index(schema, |index| {
-                for effect in mem::take(effects) {
-                    let replaced = self.replaced_by(&effect, index).into_iter().flatten();
-                    effects.extend(replaced.map(|command| Effect::Cancel { command }));
-                    effects.push(effect);
-                }
-            });
+            match timer_values::is_enabled(spec, schema) {
+                true => table.with_value_index(schema, |index| self.rewrite(effects, Some(index))),
+                false => self.rewrite(effects, None),
+            }
         }
     }
 
     /// Makes the last call's timer changes visible to later calls. Not called if that call is undone.
     pub(super) fn keep(&mut self) {
-        self.kept.extend(mem::take(&mut self.last_call));
+        let last_call = mem::take(&mut self.last_call);
+        self.kept.numbered += last_call.numbered;
+        for (identity, changes) in last_call.by_identity {
+            let kept = self.kept.by_identity.entry(identity).or_default();
+            match changes.has_cancelled {
+                true => *kept = changes,
+                false => kept.added.extend(changes.added),
+            }
+        }
     }
 
-    /// Records `effect`, and returns the equal but differently encoded timers that it must cancel.
-    fn replaced_by(&mut self, effect: &Effect, index: &TimerIndex) -> Option<Vec<Bytes>> {
-        let (Effect::Set { command, .. } | Effect::Cancel { command }) = effect else {
-            return None;
+    fn rewrite(&mut self, effects: &mut Vec<Effect>, index: Option<&TimerIndex>) {
+        let identity = |command: &Bytes| {
+            let key = index.and_then(|index| index.key(command));
+            key.map_or_else(|| Identity::Call(command.clone()), Identity::Values)
         };
-        let key = index.key(command)?;
-        let mut equal = match self.last_call.get(&key).or_else(|| self.kept.get(&key)) {
-            Some(current) => Vec::from_iter(current.clone()),
-            None => index.find(&key),
+        for effect in mem::take(effects) {
+            match &effect {
+                Effect::Add { due, command } => {
+                    let (due, command) = (*due, self.add(identity(command), command));
+                    effects.push(Effect::Set { due, command });
+                    continue;
+                }
+                Effect::Set { command, .. } | Effect::Cancel { command } => {
+                    let identity = identity(command);
+                    let mut equal = self.names(&identity, index);
+                    equal.retain(|name| name != command);
+                    effects.extend(equal.into_iter().map(|command| Effect::Cancel { command }));
+                    let is_set = matches!(effect, Effect::Set { .. });
+                    let changes = EqualChanges {
+                        has_cancelled: true,
+                        added: is_set.then(|| command.clone()).into_iter().collect(),
+                    };
+                    self.last_call.by_identity.insert(identity, changes);
+                }
+                Effect::Emit { .. } | Effect::Send(_) => {}
+            }
+            effects.push(effect);
+        }
+    }
+
+    /// Returns this entry's changes to the timers of an identity, newest first.
+    fn changes(&self, identity: &Identity) -> impl Iterator<Item = &EqualChanges> {
+        let both = [&self.last_call, &self.kept].map(|changes| changes.by_identity.get(identity));
+        both.into_iter().flatten()
+    }
+
+    /// Returns the names of the timers of an identity. Timers that have fired in this entry are included.
+    fn names(&self, identity: &Identity, index: Option<&TimerIndex>) -> Vec<Bytes> {
+        let mut names = Vec::new();
+        for changes in self.changes(identity) {
+            names.extend(changes.added.iter().cloned());
+            if changes.has_cancelled {
+                return names;
+            }
+        }
+        names.extend(match identity {
+            Identity::Values(key) => index.map(|index| index.find(key)).unwrap_or_default(),
+            Identity::Call(call) => self.table.names_of(call),
+        });
+        names
+    }
+
+    /// Records a new timer, and returns a name that no other timer has.
+    fn add(&mut self, identity: Identity, command: &Bytes) -> Bytes {
+        let decisive = self
+            .changes(&identity)
+            .find(|changes| changes.has_cancelled || changes.added.contains(command));
+        let is_taken = match decisive {
+            Some(changes) => changes.added.contains(command),
+            None => self.table.has_name(command),
         };
-        equal.retain(|other| other != command);
-        let is_set = matches!(effect, Effect::Set { .. });
-        self.last_call.insert(key, is_set.then(|| command.clone()));
-        Some(equal)
+        let mut name = command.clone();
+        if is_taken {
+            // Recording the timer raises the table's total, so no later entry uses this number again.
+            let earlier = self.kept.numbered + self.last_call.numbered;
+            name = timer_names::numbered(command, self.table.total_set().wrapping_add(earlier));
+            self.last_call.numbered += 1;
+        }
+        let changes = self.last_call.by_identity.entry(identity).or_default();
+        changes.added.insert(name.clone());
+        name
     }
 }

@@ -5,9 +5,7 @@
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls.
 
-use coracle_contract::{
-    Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned, timer_values,
-};
+use coracle_contract::{Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned};
 
 use super::effects::{ExecutionCost, Failure};
 use super::equal_timers::EqualTimers;
@@ -82,10 +80,9 @@ impl<'a> EntryExecutor<'a> {
                 .sends
                 .check(&mut returned, schema.as_deref(), call.is_answer())
             else {
-                if let Some((base, schema)) = self.guest.base().zip(schema.as_ref())
-                    && timer_values::is_enabled(&base.spec, schema)
-                {
-                    self.equal_timers.add_cancellations(&mut returned, schema);
+                if let Some((base, schema)) = self.guest.base().zip(schema.as_ref()) {
+                    self.equal_timers
+                        .resolve(call, &mut returned, &base.spec, schema);
                 }
                 return Ok((returned, fuel));
             };

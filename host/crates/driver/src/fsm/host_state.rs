@@ -398,7 +398,7 @@ impl HostState {
                     self.events.push((entry.index, entry.time), topic, data);
                     self.events.trim(limits.event_bytes);
                 }
-                Change::Effect(_, Effect::Set { due, command }) => {
+                Change::Effect(_, Effect::Set { due, command } | Effect::Add { due, command }) => {
                     digest = mix_digest(digest, &[command, &due.to_le_bytes()]);
                     self.timers.set(command, *due, entry.time);
                 }

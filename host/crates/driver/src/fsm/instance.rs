@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use coracle_contract::rows::Rows;
 use coracle_contract::{
-    Draws, Ending, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply,
-    Returned, Schema, Sink, Source, read_commands,
+    Draws, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply, Returned,
+    Schema, Sink, Source, read_commands,
 };
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
@@ -158,6 +158,11 @@ impl Instance {
         self.machine.asks_caller() || self.schema.is_some()
     }
 
+    /// See [`Machine::undoes_refusals`].
+    pub(super) fn undoes_refusals(&self) -> bool {
+        self.machine.undoes_refusals()
+    }
+
     /// Returns true if each command needs a call of its own.
     pub(super) fn takes_one(&self) -> bool {
         self.schema.is_none() && self.machine.asks_caller()
@@ -242,20 +247,26 @@ impl Instance {
         call: &Call,
     ) -> Result<Vec<Returned>, StepError> {
         self.machine.set_caller(call.origin.client(0));
+        if call.draws.is_none() {
+            self.select_stream(call.origin.stream);
+        }
         let replies = self.call(environment, &call.frame)?.replies;
         if !read_commands(&call.frame).is_ok_and(|commands| commands.len() == replies.len()) {
             let detail = "the plugin did not return exactly one reply per command";
             return Err(GuestFailure::bad_result(Step::Apply, detail).into());
         }
-        let returned = replies.into_iter().map(|reply| Returned {
-            ending: match reply {
-                Reply::Ok(bytes) => Ending::Ok(bytes),
-                Reply::Refused(bytes) => Ending::Refused(bytes),
-            },
-            needs_undo: false,
-            effects: Vec::new(),
-        });
+        let undoes_refusals = self.undoes_refusals();
+        let returned = replies
+            .into_iter()
+            .map(|reply| Returned::of_reply(reply, undoes_refusals));
         Ok(returned.collect())
+    }
+
+    /// Gives the next call of `apply` the random stream of its first command, as a call of methods gets. Counting the
+    /// calls instead would give a command the random bytes of an undone command.
+    fn select_stream(&mut self, stream: u32) {
+        self.machine
+            .set_draws(Draws::whole(stream), SPARE_STREAMS | stream);
     }
 
     /// Drops the instance in order to undo its last call.
@@ -311,6 +322,9 @@ impl Instance {
             call_record => call_record.unwrap_or(&default_record),
         };
         for ordinals in call_record.calls(batch.len(), self.takes_one()) {
+            if call_record.has_streams_by_ordinal {
+                self.select_stream(ordinals[0] as u32);
+            }
             match self.schema.is_some() {
                 true => self.repeat_call(environment, &Call::of_clients(batch, &ordinals))?,
                 false => self.apply(environment, batch, &ordinals).map(drop)?,

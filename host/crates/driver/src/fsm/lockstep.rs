@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use coracle_contract::Draws;
+use coracle_contract::{Draws, timer_call};
 use coracle_proto::GroupId;
 
 use super::options::{MAX_FIRED_TIMERS, WorkerContext};
@@ -96,6 +96,11 @@ impl RecordedBatch {
     }
 }
 
+/// Strips the number from a timer's name, which may differ between the two plugins.
+fn call_of(name: &Bytes) -> Bytes {
+    name.slice_ref(timer_call(name))
+}
+
 impl FiredTimers {
     /// Records the timers that `fired`, in order, and those that are still `due` after the entry.
     pub(super) fn new<'a>(
@@ -105,16 +110,17 @@ impl FiredTimers {
         let mut streams = BTreeMap::<_, VecDeque<_>>::new();
         for (stream, command) in (0..).zip(fired) {
             streams
-                .entry(command.clone())
+                .entry(call_of(command))
                 .or_default()
                 .push_back(stream);
         }
-        let postponed = due.take(MAX_FIRED_TIMERS).cloned().collect();
+        let postponed = due.take(MAX_FIRED_TIMERS).map(call_of).collect();
         Self { streams, postponed }
     }
 
     /// Takes a timer's original random bytes, which are empty if it did not fire. Returns `None` if it was postponed.
-    pub(super) fn take(&mut self, command: &Bytes) -> Option<Draws> {
+    pub(super) fn take(&mut self, name: &Bytes) -> Option<Draws> {
+        let command = timer_call(name);
         let Some(streams) = self.streams.get_mut(command) else {
             return (!self.postponed.contains(command)).then(Draws::default);
         };
@@ -122,8 +128,7 @@ impl FiredTimers {
         if streams.is_empty() {
             self.streams.remove(command);
         }
-        let (from, to) = (0, u64::MAX);
-        Some(Draws { stream, from, to })
+        Some(Draws::whole(stream))
     }
 
     /// Returns true if the replay must fire more timers in this entry. Random streams belong to an entry, so a timer

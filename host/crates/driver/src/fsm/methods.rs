@@ -1,4 +1,4 @@
-//! Runs a batch of commands on a machine with methods (docs/internals/design.md, "A refusal is undone").
+//! Runs a batch of commands on a machine whose refusals are undone (docs/internals/design.md, "A refusal is undone").
 //!
 //! All commands first run in one call. If a command must be undone, the whole call is undone. The earlier commands then
 //! run again, and the later ones run in calls of 1, 2, 4, ... commands, because refusals tend to cluster. The sequence
@@ -12,6 +12,7 @@ use super::effects::{Effects, Failure};
 use super::executor::{EntryExecutor, too_many_timers};
 use super::guest::Guest;
 use super::host_state::HostState;
+use super::instance::Instance;
 use super::options::MAX_FAILURES;
 use super::runs::Cutoff;
 use super::stop::StopReason;
@@ -33,7 +34,8 @@ struct BatchExecution<'a> {
     failures: u32,
     /// The maximum number of commands in the next call.
     max_call_size: usize,
-    /// Commands below this ordinal run one per call, to find the one that failed a shared call.
+    /// Commands below this ordinal run one per call, to find the one that failed a shared call, or because the
+    /// plugin reads the caller once per call.
     isolate_below: usize,
     /// An undone command, which gets its verdict once the preceding commands have run again.
     undone: Option<(usize, UndoReason)>,
@@ -54,6 +56,7 @@ pub(super) fn call(
     (host_state, limits): (&HostState, &Limits),
     failures: u32,
 ) -> Result<Effects, StopReason> {
+    let takes_one = guest.live().is_some_and(Instance::takes_one);
     let mut execution = BatchExecution {
         executor: EntryExecutor::new(guest, environment, host_state)
             .with_priority(batch.has_priority()),
@@ -65,7 +68,7 @@ pub(super) fn call(
         cutoff: Cutoff::default(),
         failures,
         max_call_size: ordinals.len(),
-        isolate_below: 0,
+        isolate_below: if takes_one { usize::MAX } else { 0 },
         undone: None,
     };
     let mut rest = ordinals;

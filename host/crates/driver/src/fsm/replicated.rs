@@ -516,6 +516,7 @@ impl ReplicatedState {
                 left_out: verdicts.left_out,
                 one_by_one: effects.one_by_one,
                 breaks: effects.calls.into_iter().skip(1).collect(),
+                has_streams_by_ordinal: false,
                 fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
             },
             draws: effects.draws,

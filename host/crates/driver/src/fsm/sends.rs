@@ -96,7 +96,9 @@ impl<'a> SendTracker<'a> {
                     let link = message.check(schema)?.to_owned();
                     *sent.entry(link).or_default() += MESSAGE_OVERHEAD + message.size() as u64;
                 }
-                Effect::Set { command, .. } | Effect::Cancel { command }
+                Effect::Set { command, .. }
+                | Effect::Add { command, .. }
+                | Effect::Cancel { command }
                     if has_links && answered_link(command).is_some() =>
                 {
                     return Err(SendError::ForgedAnswer);

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use coracle_contract::timer_call;
 
 use super::timers::{FiringOrder, Timers};
 
@@ -45,7 +46,7 @@ pub(super) fn list(
         .map(|(place, command, is_dormant)| ListedTimer {
             position: [place.ready, place.due, place.number],
             due: place.due,
-            command: command.clone(),
+            command: command.slice_ref(timer_call(command)),
             is_dormant,
             is_broken: timers.is_broken(command),
         });

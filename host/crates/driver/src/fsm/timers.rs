@@ -1,4 +1,4 @@
-//! An fsm's timers: commands with a due time. The command's bytes identify a timer, so setting it again moves it.
+//! An fsm's timers: commands with a due time. A timer's name, which is its command, identifies it in this table.
 //!
 //! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
 //! releases. A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. A
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_contract::timer_values::TimerIndex;
-use coracle_contract::{Effect, Returned, Schema, answered_link, method_of};
+use coracle_contract::{Effect, Returned, Schema, answered_link, method_of, timer_names};
 use serde::{Deserialize, Serialize};
 
 use self::lazy_index::LazyIndex;
@@ -108,6 +108,20 @@ impl Timers {
     /// Calls `read` with an index of the timers by the values of their arguments.
     pub(super) fn with_value_index(&self, schema: &Arc<Schema>, read: impl FnOnce(&TimerIndex)) {
         self.by_value.with(schema, self.by_command.keys(), read);
+    }
+
+    /// Returns the [names](timer_names) of the timers that make exactly this call.
+    pub(super) fn names_of(&self, call: &[u8]) -> Vec<Bytes> {
+        timer_names::names_of(&self.by_command, call)
+    }
+
+    pub(super) fn has_name(&self, name: &[u8]) -> bool {
+        self.by_command.contains_key(name)
+    }
+
+    /// Returns how many timers were ever set, which exceeds the number in every name.
+    pub(super) fn total_set(&self) -> u64 {
+        self.log.set
     }
 
     /// Creates an empty table with a snapshot's counters, into which timers are then [restored](Self::restore).
@@ -427,7 +441,9 @@ impl<'a> TimerDraft<'a> {
     pub(super) fn take(&mut self, commands: &[Returned]) {
         for effect in commands.iter().flat_map(|result| &result.effects) {
             match effect {
-                Effect::Set { command, .. } => self.put(command, true),
+                Effect::Set { command, .. } | Effect::Add { command, .. } => {
+                    self.put(command, true)
+                }
                 Effect::Cancel { command } => self.put(command, false),
                 Effect::Emit { .. } | Effect::Send(_) => {}
             }

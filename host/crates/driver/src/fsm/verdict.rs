@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_contract::{Draws, Explanation, Origin, answered_link, write_commands};
+use coracle_contract::{Draws, Explanation, Origin, answered_link, timer_call, write_commands};
 use coracle_proto::{Index, LogId};
 use serde::{Deserialize, Serialize};
 
@@ -163,8 +163,10 @@ pub(super) struct CallRecord {
     pub(super) left_out: Vec<usize>,
     /// Whether each remaining command ran in its own call.
     pub(super) one_by_one: bool,
-    /// The ordinals at which a further call into a machine with methods began, ascending.
+    /// The ordinals at which a further call into a machine whose refusals are undone began, ascending.
     pub(super) breaks: Vec<usize>,
+    /// Whether each call into a machine without methods drew from the random stream of its first command.
+    pub(super) has_streams_by_ordinal: bool,
     /// The calls that are not in the log: timer calls, or a replay's substitutes for a batch's calls.
     pub(super) fired: Option<Arc<[Call]>>,
 }
@@ -207,7 +209,8 @@ impl Call {
         }
     }
 
-    pub(super) fn of_timer(stream: u32, due: u64, command: &[u8]) -> Self {
+    pub(super) fn of_timer(stream: u32, due: u64, name: &[u8]) -> Self {
+        let command = timer_call(name);
         let mut frame = Vec::with_capacity(SINGLE_FRAME_HEAD + command.len());
         write_commands(&mut frame, std::iter::once(command));
         Self {
@@ -217,10 +220,14 @@ impl Call {
         }
     }
 
+    /// Returns the command, if a timer makes this call.
+    pub(super) fn timer(&self) -> Option<&[u8]> {
+        self.origin.due.and(self.frame.get(SINGLE_FRAME_HEAD..))
+    }
+
     /// Returns true if this is a timer call that delivers the answer to a sent message.
     pub(super) fn is_answer(&self) -> bool {
-        let timer = self.origin.due.and(self.frame.get(SINGLE_FRAME_HEAD..));
-        timer.and_then(answered_link).is_some()
+        self.timer().and_then(answered_link).is_some()
     }
 
     /// Gives the call these random bytes.

@@ -178,12 +178,14 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     // Offer only the interfaces that the project's `build.js` knows about. It removes those that the machine does not
     // use.
     let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
+    let glue = std::fs::read_to_string(folder.join("coracle/plugin.js")).unwrap_or_default();
     write(
         &contract,
         component::contract(&[
             ("methods", script.contains("methods")),
             ("store", script.contains("import store;")),
             ("rows", script.contains("import rows;")),
+            ("version5", glue.contains("coracle:fsm/version5")),
         ]),
     )?;
     let mut node = NODE.command(folder)?;

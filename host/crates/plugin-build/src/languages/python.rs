@@ -154,6 +154,7 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         ("methods", has_methods),
         ("store", has_store),
         ("rows", has_store && bindings.contains("import rows")),
+        ("version5", bindings.contains("import version5")),
     ]);
     write(&scratch.path().join("wit/fsm.wit"), &contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;

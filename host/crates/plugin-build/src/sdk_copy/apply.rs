@@ -22,6 +22,8 @@ pub struct UpdateOptions {
     pub force: bool,
     /// Replace a newer SDK.
     pub allow_downgrade: bool,
+    /// The author has checked that the sources do not rely on a timer replacing an equal one.
+    pub timers_reviewed: bool,
 }
 
 /// An atomic change to the project's directory.
@@ -36,7 +38,8 @@ impl SdkUpdate {
     /// Checks that the options allow the update.
     ///
     /// # Errors
-    /// Fails if the copy is behind a symbolic link, or is newer, missing or edited without the corresponding option.
+    /// Fails if the copy is behind a symbolic link, or is newer, missing or edited without the corresponding option,
+    /// or if the author has yet to review the calls that set timers.
     pub fn check(&self, options: UpdateOptions) -> Result<(), SdkError> {
         if !options.allow_downgrade {
             self.check_not_newer()?;
@@ -44,8 +47,9 @@ impl SdkUpdate {
         if !options.force && !self.has_copy() && self.lock.is_none() {
             return Err(SdkError::NoCopy(self.folder.clone()));
         }
-        for file in self.changed_files() {
-            let mut ancestors = Path::new(&file.path)
+        let sdk_files = self.changed_files().map(|file| file.path.as_str());
+        for path in sdk_files.chain(self.edited_sources()) {
+            let mut ancestors = Path::new(path)
                 .ancestors()
                 .map(|path| self.folder.join(path));
             if let Some(link) = ancestors.find(|path| path.is_symlink()) {
@@ -55,6 +59,9 @@ impl SdkUpdate {
         let edited: Vec<_> = self.conflicts().map(|file| file.path.clone()).collect();
         if !options.force && !edited.is_empty() {
             return Err(SdkError::Edited(edited));
+        }
+        if !options.timers_reviewed && !self.unreviewed_timers().is_empty() {
+            return Err(SdkError::Timers(self.unreviewed_timers().to_vec()));
         }
         Ok(())
     }
@@ -92,7 +99,11 @@ impl SdkUpdate {
             path: LOCK_FILE,
             text: lock.to_string(),
         };
-        let mut steps = Vec::new();
+        let sources = self.sources.without_checks_first.iter();
+        let mut steps = Vec::from_iter(sources.map(|(path, text)| Step::Write {
+            path,
+            text: text.clone(),
+        }));
         for FileUpdate { path, backup, .. } in self.changed_files() {
             if let Some(backup) = backup {
                 steps.push(Step::Rename {
@@ -164,6 +175,9 @@ fn replace(folder: &Path, path: &Path, text: &str) -> io::Result<()> {
         fs::remove_file(&temporary)?;
     }
     let mut file = File::create_new(&temporary)?;
+    if let Ok(replaced) = fs::metadata(path) {
+        file.set_permissions(replaced.permissions())?;
+    }
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(temporary, path)

@@ -16,6 +16,15 @@ pub enum SdkError {
         .0.join("\n  ")
     )]
     Edited(Vec<String>),
+    /// These lines of the author's sources may set timers, and may rely on the rule before 0.5.
+    #[error(
+        "nothing was updated, because setting a timer no longer replaces a pending timer with the same method and \
+         arguments. Both timers now fire. Review these lines:\n  {}\n\
+         Where a call reschedules a timer, as when a lease is renewed, cancel that timer before the call. Timers that \
+         `on_start` or `on_members` sets need no change. Then run `coracle sdk update --timers-reviewed`.",
+        .0.join("\n  ")
+    )]
+    Timers(Vec<String>),
     /// A later release or build of Coracle wrote the copy.
     #[error(
         "the project's SDK ({copy}) comes from a later build of Coracle than this program ({program}). Install a newer \

@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 use super::files::{self, GoImport, digest};
 use super::lock_file::LockFile;
 use super::release::Release;
+use super::sources::Sources;
 use super::{BehaviourChange, SdkError, SdkVersion};
+
+/// The interface that every SDK imports from 0.5 on.
+const VERSION5: &str = "version5";
 
 /// What an update does with a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +47,9 @@ pub struct SdkUpdate {
     /// The digests of the project's files that have the path of a current or earlier SDK file.
     found: BTreeMap<String, String>,
     files: Vec<FileUpdate>,
+    /// Whether the copy has the rules of 0.5 for refusals and timers.
+    pub(super) has_version5: bool,
+    pub(super) sources: Sources,
 }
 
 impl SdkUpdate {
@@ -54,9 +61,16 @@ impl SdkUpdate {
             go_import: GoImport::of(folder)?,
             found: BTreeMap::new(),
             files: Vec::new(),
+            has_version5: false,
+            sources: Sources::default(),
         };
-        for path in update.known_paths() {
+        let known_paths = update.known_paths();
+        update.sources = Sources::read(folder, update.release.sdk, |path| {
+            known_paths.contains(path)
+        })?;
+        for path in known_paths {
             if let Some(contents) = files::read(&folder.join(&path))? {
+                update.has_version5 |= String::from_utf8_lossy(&contents).contains(VERSION5);
                 update
                     .found
                     .insert(path.clone(), update.go_import.digest(&contents));
@@ -133,6 +147,21 @@ impl SdkUpdate {
     /// The files that differ from this program's SDK, ordered by path.
     pub fn files(&self) -> &[FileUpdate] {
         &self.files
+    }
+
+    /// The author's sources from which the update deletes `checks_first`, ordered by path.
+    pub fn edited_sources(&self) -> impl Iterator<Item = &str> {
+        let all = self.sources.without_checks_first.iter();
+        all.map(|(path, _)| path.as_str())
+    }
+
+    /// The lines that may set timers, if the sources were written for an SDK in which that replaced an equal timer.
+    pub(super) fn unreviewed_timers(&self) -> &[String] {
+        // `checks_first` reveals an old source that was copied into a new project.
+        match self.has_version5 && self.edited_sources().next().is_none() {
+            true => &[],
+            false => &self.sources.timer_calls,
+        }
     }
 
     /// The version of this program's SDK.

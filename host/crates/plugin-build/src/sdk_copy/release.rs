@@ -12,6 +12,8 @@ const HISTORY: &str = include_str!("history.txt");
 #[derive(Debug)]
 pub(super) struct Release {
     pub(super) version: SdkVersion,
+    /// See [`sdk_name`].
+    pub(super) sdk: &'static str,
     /// The paths in a project, and the contents.
     pub(super) files: Vec<(&'static str, &'static str)>,
     pub(super) changes: Vec<BehaviourChange>,
@@ -33,6 +35,7 @@ impl Release {
         let files = language.files.iter().copied();
         Self {
             version: version.expect("invariant: Cargo validates the package's version"),
+            sdk: sdk_name(language.name),
             files: files.filter(|(path, _)| is_sdk_path(path)).collect(),
             changes: changes::parse(CHANGES, language.name),
             history: history(sdk_name(language.name)),

@@ -12,6 +12,7 @@ use crate::{LANGUAGES, Language};
 const PLAIN: UpdateOptions = UpdateOptions {
     force: false,
     allow_downgrade: false,
+    timers_reviewed: false,
 };
 const FORCE: UpdateOptions = UpdateOptions {
     force: true,
@@ -25,6 +26,7 @@ const NEW_CHANGES: &str =
 fn old() -> Release {
     Release {
         version: SdkVersion::parse("0.9.0").unwrap(),
+        sdk: "c",
         files: vec![
             ("coracle/changed", "old\ntext\n"),
             ("coracle/obsolete", "obsolete\n"),
@@ -43,6 +45,7 @@ fn new() -> Release {
     });
     Release {
         version: SdkVersion::parse("0.10.0").unwrap(),
+        sdk: "c",
         files: vec![
             ("coracle/changed", "new\ntext\n"),
             ("coracle/folder/added", "added\n"),
@@ -399,4 +402,35 @@ fn the_history_identifies_a_file_that_release_0_3_0_wrote() {
     let go = Release::current(Language::named("go").unwrap());
     let file = go.earlier_file("coracle/collector_wasip1.s", &digest(text.as_bytes()));
     assert_eq!(file.unwrap().version.to_string(), "0.3.0");
+}
+
+#[test]
+fn an_update_to_0_5_waits_for_a_review_of_timers_and_deletes_checks_first() {
+    let current = || Release {
+        files: vec![("coracle/same", "version5 coracle_after();\n")],
+        ..new()
+    };
+    let folder = Folder::with(&old(), true);
+    folder.write("src/lease.c", "\n  coracle_after(5, name, NULL);\n");
+    folder.write("main.c", "COMMAND(renew, .checks_first = true)\n");
+    for options in [PLAIN, FORCE] {
+        let SdkError::Timers(lines) = folder.refusal(current(), options) else {
+            panic!("the update must name the timers");
+        };
+        assert_eq!(lines, ["src/lease.c:2: coracle_after(5, name, NULL);"]);
+    }
+    let reviewed = UpdateOptions {
+        timers_reviewed: true,
+        ..PLAIN
+    };
+    folder.plan(current()).apply(reviewed).unwrap();
+    assert_eq!(folder.contents()["main.c"], "COMMAND(renew)\n");
+    folder.plan(current()).apply(PLAIN).unwrap();
+
+    // An old source that is copied into an updated project needs the review too.
+    folder.write("main.c", "COMMAND(renew, .checks_first = true)\n");
+    assert!(matches!(
+        folder.refusal(current(), PLAIN),
+        SdkError::Timers(_)
+    ));
 }

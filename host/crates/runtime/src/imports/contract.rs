@@ -1,4 +1,4 @@
-//! Implements `coracle:fsm/{environment,caller,methods,log,state}@0.1.0`.
+//! Implements `coracle:fsm/{environment,caller,methods,version5,log,state}@0.1.0`.
 //!
 //! A *guest* is a running instance of a plugin.
 
@@ -30,6 +30,7 @@ pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
     environment(linker)?;
     caller(linker)?;
     methods(linker)?;
+    version5(linker)?;
     log(linker)?;
     state(linker)
 }
@@ -98,6 +99,14 @@ fn methods(linker: &mut Linker<Data>) -> Result<()> {
         let client = client.map(<[u8]>::to_vec);
         charge(&mut store, client.as_ref().map_or(0, Vec::len) as u64)?;
         Ok((client,))
+    })
+}
+
+fn version5(linker: &mut Linker<Data>) -> Result<()> {
+    let mut instance = linker.instance("coracle:fsm/version5@0.1.0")?;
+    instance.func_wrap("enable", |mut store: Context<'_>, (): ()| {
+        charge(&mut store, 0)?;
+        Ok(())
     })
 }
 

@@ -1,6 +1,6 @@
 //! The host functions that a guest may import.
 
-/// `coracle:fsm/{environment,caller,methods,log,state}`.
+/// `coracle:fsm/{environment,caller,methods,version5,log,state}`.
 mod contract;
 /// `coracle:fsm/rows`.
 mod rows;

@@ -53,7 +53,7 @@ static answer rows(void) {
 }
 
 static const coracle_method methods[] = {
-    CORACLE_COMMAND(put, .checks_first = true), CORACLE_COMMAND(forget), CORACLE_COMMAND(clear),
+    CORACLE_COMMAND(put), CORACLE_COMMAND(forget), CORACLE_COMMAND(clear),
     CORACLE_QUERY(get), CORACLE_QUERY(before), CORACLE_QUERY(rows),
 };
 

@@ -43,5 +43,5 @@ struct Notes {
 };
 
 CORACLE_METHODS(Notes,
-    command<&Notes::put>({.checks_first = true}), command<&Notes::forget>(), command<&Notes::clear>(),
+    command<&Notes::put>(), command<&Notes::forget>(), command<&Notes::clear>(),
     query<&Notes::get>(), query<&Notes::before>(), query<&Notes::rows>())

@@ -5,7 +5,6 @@ const store = coracle.store;
 pub const Notes = struct {
     pub const commands = .{ .put, .forget, .clear };
     pub const queries = .{ .get, .before, .rows };
-    pub const checks_first = .{.put};
 
     const Key = struct { key: []const u8 };
 

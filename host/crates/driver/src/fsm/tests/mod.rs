@@ -1,5 +1,6 @@
 //! Tests the worker and its readers with an in-memory log and snapshot store.
 
+mod added_timers;
 mod checkpoints;
 mod events;
 mod groups;

@@ -51,6 +51,19 @@ fn an_equal_timer_is_replaced_within_an_entry_and_after_a_restart() {
 }
 
 #[test]
+fn a_rebuilt_plugin_cancels_its_own_and_its_predecessor_s_equal_timers() {
+    in_each_mode(&taking("decimal", true, CONTRACT), |rig| {
+        let add = |number| set(number).replacen("at", "also", 1);
+        assert_eq!(pending_after(rig, &[&set("1.5"), &add("1.50")]), 2);
+        assert_eq!(
+            pending_after(rig, &[&add("1.5"), &add("1.50"), &add("2")]),
+            5
+        );
+        assert_eq!(pending_after(rig, &[&cancel("15e-1")]), 1);
+    });
+}
+
+#[test]
 fn a_timer_can_move_an_equal_timer() {
     let mut rig = Rig::running(&taking("decimal", true, CONTRACT), None);
     let moves = format!(r#"at {} at {} note {{"a":1.0}}"#, LATER - 1, 2 * LATER);

@@ -3,7 +3,7 @@
 use coracle_contract::Limits;
 
 use super::methods::{in_each_mode, limited, with_methods};
-use super::rig::{Rig, ok, outcome};
+use super::rig::{Rig, ok, outcome, spec};
 use crate::events::Start;
 use crate::fsm::MAX_FAILURES;
 use crate::payload::Body;
@@ -206,4 +206,27 @@ fn a_plain_machine_gets_methods_by_an_upgrade_and_keeps_its_state() {
         assert_eq!(rig.call(&[ADD, UNDONE, ADD]), ["2", "no", "3"]);
         rig.assert_repeatable();
     });
+}
+
+#[test]
+fn a_refusal_of_apply_is_undone_with_or_without_images_and_batches() {
+    let kinds = ["add n 1", "del none", "trap"];
+    for config in [&[("undo", "")][..], &[("undo", ""), ("caller", "ask")]] {
+        in_each_mode(&spec(config), |rig| {
+            let mut sum = 0;
+            for mixture in 0..3usize.pow(3) {
+                let picked = [1, 3, 9].map(|unit| mixture / unit % 3);
+                let wanted = picked.map(|kind| {
+                    sum += u64::from(kind == 0);
+                    [&*sum.to_string(), "no", "Trap"][kind].to_owned()
+                });
+                assert_eq!(rig.call(&picked.map(|kind| kinds[kind])), wanted);
+                assert_eq!(rig.call(&["get none"]), ["no"]);
+                if mixture % 3 == 2 {
+                    rig.assert_repeatable();
+                    rig.checkpoint();
+                }
+            }
+        });
+    }
 }

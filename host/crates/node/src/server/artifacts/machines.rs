@@ -281,6 +281,10 @@ impl Machine for TimedMachine {
         self.instance.set_limits(limits);
     }
 
+    fn undoes_refusals(&self) -> bool {
+        self.instance.undoes_refusals()
+    }
+
     fn asks_caller(&self) -> bool {
         self.instance.asks_caller()
     }

@@ -83,6 +83,12 @@ impl Catalog {
         // Plugins uploaded with a cluster-wide token are available to all tenants.
         let owner = tenant.or(Some(""));
         let added = self.artifacts.add_plugin(id, bytes, owner).await?;
+        if added.imports_version5() {
+            // Older nodes refuse to stage such a plugin, so no fsm can bypass this check.
+            self.features
+                .require_version("a plugin that was built with an SDK from 0.5 on", deadline)
+                .await?;
+        }
         if added.imports_methods() {
             // Older nodes refuse to stage such a plugin, so no fsm can bypass this check.
             self.features

@@ -206,6 +206,10 @@ impl Machine for FailingMachine {
         self.machine.set_limits(limits);
     }
 
+    fn undoes_refusals(&self) -> bool {
+        self.machine.undoes_refusals()
+    }
+
     fn asks_caller(&self) -> bool {
         self.machine.asks_caller()
     }

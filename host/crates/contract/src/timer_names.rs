@@ -1,0 +1,86 @@
+//! Gives equal timers distinct names (docs/reference/contract.md, "Timer names").
+//!
+//! The host identifies a timer by its *name*. That is the timer's call, such as `ring {"id":1}`, unless another timer
+//! had that name when it was added. The name then ends in a number, as in `ring {"id":1} #7`. No call ends like that,
+//! because its arguments are a JSON object. Names are part of the replicated semantics.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use crate::{Effect, ON_MEMBERS, ON_START, method_of};
+
+/// Separates a call from its number.
+const NUMBER_MARK: &[u8] = b" #";
+
+/// Returns the call that the timer with this name makes.
+pub fn timer_call(name: &[u8]) -> &[u8] {
+    let digits = name.iter().rev().take_while(|byte| byte.is_ascii_digit());
+    let (head, number) = name.split_at(name.len() - digits.count());
+    let call = head.strip_suffix(NUMBER_MARK);
+    call.filter(|_| !number.is_empty()).unwrap_or(name)
+}
+
+/// Returns the name with this number for a timer that makes `call`.
+pub fn numbered(call: &[u8], number: u64) -> Bytes {
+    let number = number.to_string();
+    [call, NUMBER_MARK, number.as_bytes()].concat().into()
+}
+
+/// Returns the names among the keys of `timers` that make exactly this call.
+pub fn names_of<V>(timers: &BTreeMap<Bytes, V>, call: &[u8]) -> Vec<Bytes> {
+    let prefix = [call, NUMBER_MARK].concat();
+    let numbered = timers
+        .range::<[u8], _>((Bound::Excluded(&prefix[..]), Bound::Unbounded))
+        .take_while(|(name, _)| name.starts_with(&prefix))
+        .filter(|(name, _)| timer_call(name) == call);
+    let all = timers.get_key_value(call).into_iter().chain(numbered);
+    all.map(|(name, _)| name.clone()).collect()
+}
+
+/// If `call` is [`ON_START`] or [`ON_MEMBERS`], makes the timers that it adds replace the equal timers that were
+/// pending before the call. The host repeats these calls after every upgrade, which would multiply a periodic timer.
+pub fn replace_pending_at_start(call: &[u8], effects: &mut Vec<Effect>) {
+    if ![ON_START, ON_MEMBERS]
+        .map(str::as_bytes)
+        .contains(&method_of(call))
+    {
+        return;
+    }
+    let cancellations = effects.iter().filter_map(|effect| match effect {
+        Effect::Add { command, .. } => Some(Effect::Cancel {
+            command: command.clone(),
+        }),
+        _ => None,
+    });
+    let mut all: Vec<_> = cancellations.collect();
+    all.append(effects);
+    *effects = all;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_no_part_of_the_call() {
+        for call in ["tick", "tick 12", "tick #", r#"ring {"a":" #1"}"#] {
+            assert_eq!(timer_call(call.as_bytes()), call.as_bytes());
+            for number in [0, u64::MAX] {
+                assert_eq!(
+                    timer_call(&numbered(call.as_bytes(), number)),
+                    call.as_bytes()
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_names_of_a_call_exclude_longer_calls() {
+        let names = ["a", "a #10", "a #2", "a #x", "a {}", "a {} #3", "ab #1"];
+        let timers = BTreeMap::from(names.map(|name| (Bytes::from(name), ())));
+        assert_eq!(names_of(&timers, b"a"), ["a", "a #10", "a #2"]);
+        assert_eq!(names_of(&timers, b"ab"), ["ab #1"]);
+    }
+}
