@@ -40,7 +40,8 @@ type Event struct {
 
 // WatchOptions selects events. By default, a watch receives all future events.
 type WatchOptions struct {
-	// Topics keeps only events whose topics begin with one of these.
+	// Topics selects the events on these topics and on those that follow them after a slash. A topic that does not end
+	// in a letter or digit, such as "key/", is a prefix.
 	Topics []string
 	// After resumes the watch after the event with this cursor.
 	After string
@@ -48,6 +49,8 @@ type WatchOptions struct {
 	Index *uint64
 	// Patience limits how long [Watcher.Next] waits while no node serves the watch. Zero means no limit.
 	Patience time.Duration
+	// Prefixes also selects the events whose topics begin with one of these.
+	Prefixes []string
 }
 
 // A Watcher delivers events in order, without gaps or duplicates. Only one goroutine may read from it.
@@ -70,7 +73,8 @@ var errWatcherClosed = closed.err(false)
 // Watch starts a watch, and returns once it is established. The watch lasts until ctx is done, or the watcher is closed
 // or garbage collected.
 func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error) {
-	w := &Watcher{fsm: f, query: url.Values{"topic": slices.Clone(options.Topics)}, pause: minBackoff}
+	query := url.Values{"topic": slices.Clone(options.Topics), "prefix": slices.Clone(options.Prefixes)}
+	w := &Watcher{fsm: f, query: query, pause: minBackoff}
 	w.patience = cmp.Or(options.Patience, noLimit)
 	switch {
 	case options.After != "" && options.Index != nil:

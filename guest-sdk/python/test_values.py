@@ -11,7 +11,6 @@ from enum import StrEnum
 from unittest.mock import patch
 from uuid import UUID
 
-import test_methods
 from coracle import (
     Refused,
     Table,
@@ -21,11 +20,9 @@ from coracle import (
     command,
     emit,
     machine,
-    query,
     table,
     timer,
 )
-from coracle.definition import definitions
 from coracle.signatures import Method
 from coracle.storage import values
 from coracle.testing import BadCall, Harness, Trap, upgraded
@@ -95,33 +92,10 @@ class Values(unittest.TestCase):
                 with self.subTest(name), self.assertRaisesRegex(Trap, rf"\.{name}\S* is the"):
                     path(Invoice(**{name: value}))
 
-    def test_only_a_topic_that_ends_with_a_slash_is_checked_as_a_prefix(self):
+    def test_a_topic_that_ends_in_a_letter_is_not_checked_as_a_prefix(self):
         self.act(lambda _: emit("invoice_deleted", 7))
         self.assertEqual(self.books.take_events(), [("invoice_deleted", 7)])
         self.assertRaisesRegex(Trap, "event count/open is the str", self.act, lambda _: emit("count/open", "x"))
-
-    def test_a_plugin_passes_mistyped_results_on_and_warns_once_for_each_method(self):
-        @machine
-        class Till:
-            @command
-            def add(self) -> list[int]:
-                return [0.5]
-
-            @command
-            def right(self) -> int:
-                return 1
-
-            @query
-            def name(self) -> str:
-                return 7
-
-        self.enterContext(patch("coracle.signatures.timer_targets", list))
-        node = test_methods.Host(self, definitions[Till].plugin)
-        with self.assertLogs() as logs:
-            for _ in range(600):
-                self.assertEqual(node.apply(b"add", b"right"), [(0, "[0.5]", []), (0, "1", [])])
-                self.assertEqual(node.plugin.answer(node.plugin.state, b"name"), b"7")
-        self.assertRegex("\n".join(sorted(logs.output)), r"^.*add: result\[0\] is the float.*\n.*name: result is .*$")
 
     def test_an_equal_value_is_stored_with_the_declared_type(self):
         self.store(Invoice(total=sum([]), count=4 / 2, status="open", paid=0))

@@ -4,10 +4,10 @@ import asyncio
 import contextlib
 import importlib
 import os
-from collections.abc import Mapping
+from collections.abc import Generator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
-from . import _calls, _fsms
+from . import _calls, _fsms, _starting
 from ._base import BaseClient
 from ._calls import Arguments, Consistency, Result, Waiter
 from ._cluster import Cluster, Flow, MemberRefresher, Pause, Request, Response, T
@@ -237,13 +237,24 @@ class AsyncFsm:
         return (await self._call(bytes(memoryview(command)), 0.0, idempotency_key))[0]
 
     def watch(
-        self, *topics: str, after: str | None = None, index: int | None = None, patience: float = DEFAULT_PATIENCE
+        self,
+        *topics: str,
+        prefix: str | Sequence[str] = (),
+        after: str | None = None,
+        index: int | None = None,
+        patience: float = DEFAULT_PATIENCE,
     ) -> "AsyncWatch":
-        """Watches events as `Fsm.watch` does. The watch starts in `async with`, or else on the first read."""
-        return AsyncWatch(self._client, Events(self._client._cluster, self.name, topics, after, index, patience))
+        """Watches events as `Fsm.watch` does.
+
+        The watch receives the events of every command that this event loop sends to the fsm from now on. Use `await` or
+        `async with` before you tell another program to send commands.
+        """
+        events = Events(self._client._cluster, self.name, topics, prefix, after, index, patience)
+        return AsyncWatch(self._client, self.name, events)
 
     async def _call(self, command: bytes, wait: float, key: str | None) -> tuple[bytes, int]:
         cluster, sender = self._client._cluster, self._client._sender()
+        await _starting.wait_for_watches(cluster, self.name)
         if key is not None:
             return await sender.run(_calls.keyed(cluster, self.name, command, key, wait))
         waiter = Waiter(cluster, self.name, wait) if wait else None
@@ -257,7 +268,7 @@ class AsyncFsm:
 class AsyncWatch:
     """Iterates over events in order, without gaps or duplicates. Cancelling a read loses no event."""
 
-    def __init__(self, client: AsyncClient, events: Events) -> None:
+    def __init__(self, client: AsyncClient, fsm: str, events: Events) -> None:
         self._client = client
         self._events = events
         self._stream: Stream | None = None
@@ -268,6 +279,11 @@ class AsyncWatch:
         # Several tasks may share the watch, but a stream allows only one reader.
         self._reading = asyncio.Lock()
         self._closed = False
+        # A watch with a given position misses nothing, however late it connects.
+        self._starting = _starting.start_watch(client._cluster, fsm, self._begin) if events.starts_now else None
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
 
     def __aiter__(self) -> Self:
         return self
@@ -277,7 +293,10 @@ class AsyncWatch:
             if self._events.ready:
                 return self._events.ready.popleft()
             async with self._reading:
-                if not (self._events.ready or self._closed or self._client._cluster.closed):
+                if self._starting and not self._starting.done():
+                    await asyncio.wait([self._starting])
+                elif not (self._events.ready or self._closed or self._client._cluster.closed):
+                    self._check_start()
                     await self._step()
         self._disconnect()
         raise StopAsyncIteration
@@ -290,8 +309,10 @@ class AsyncWatch:
     aclose = close
 
     async def __aenter__(self) -> Self:
-        while not (self._events.has_begun or self._closed):
-            await self._step()
+        if self._starting:
+            await asyncio.wait([self._starting])
+            self._check_start()
+        await self._begin()
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -302,6 +323,15 @@ class AsyncWatch:
         if self._stream and self._sender and self._process == os.getpid() and not self._sender.loop.is_closed():
             # The garbage collector may run in any thread.
             self._sender.loop.call_soon_threadsafe(self._sender.release, self._stream)
+
+    async def _begin(self) -> None:
+        while not (self._events.has_begun or self._closed):
+            await self._step()
+
+    def _check_start(self) -> None:
+        """Raises the error of a failed start every time, because a later start would miss events."""
+        if self._starting and not self._closed:
+            self._starting.result()
 
     def _disconnect(self) -> None:
         if self._opening:

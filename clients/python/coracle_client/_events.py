@@ -45,13 +45,21 @@ class Event:
 
 class Events:
     def __init__(
-        self, cluster: Cluster, fsm: str, topics: Sequence[str], after: str | None, index: int | None, patience: float
+        self,
+        cluster: Cluster,
+        fsm: str,
+        topics: Sequence[str],
+        prefix: str | Sequence[str],
+        after: str | None,
+        index: int | None,
+        patience: float,
     ) -> None:
         if after is not None and index is not None:
             raise BadCall("a watch accepts `after` or `index`, but not both", "bad-call")
         if not patience > 0:
             raise BadCall(f"the patience is {patience}; expected a positive number of seconds", "bad-call")
         self.ready: deque[Event] = deque()
+        self.starts_now = after is None and index is None
         self.has_begun = False
         # True once the current stream has delivered its first frame.
         self.has_first_frame = False
@@ -61,6 +69,7 @@ class Events:
         self._fsm = fsm
         self._path = fsm_path(fsm) + "/watch?"
         self._topics = [f"topic={escaped(value)}" for value in topics]
+        self._topics += [f"prefix={escaped(value)}" for value in ([prefix] if isinstance(prefix, str) else prefix)]
         places = ("after", after), ("index", index)
         self._from = [f"{name}={escaped(str(value))}" for name, value in places if value is not None]
         self._buffer = bytearray()

@@ -1,7 +1,7 @@
 """The blocking client. Threads may share it, and their calls are batched."""
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Self
 
 from . import _calls, _fsms
@@ -131,16 +131,24 @@ class Fsm:
         return self._call(bytes(memoryview(command)), 0.0, idempotency_key)[0]
 
     def watch(
-        self, *topics: str, after: str | None = None, index: int | None = None, patience: float = DEFAULT_PATIENCE
+        self,
+        *topics: str,
+        prefix: str | Sequence[str] = (),
+        after: str | None = None,
+        index: int | None = None,
+        patience: float = DEFAULT_PATIENCE,
     ) -> "Watch":
-        """Watches the events whose topics start with one of `topics`, or all events if none is given.
+        """Watches the events on `topics` and on the topics that start with `prefix`, or all events without either.
+
+        A topic also selects those that follow it after a `/`. A topic that does not end in a letter or digit, such as
+        `key/`, is a prefix.
 
         The watch starts after the cursor `after`, after the log index `index`, or otherwise now.
 
         While no node answers, the watch keeps trying and logs a warning. If you give `patience`, the watch raises
         `NotApplied` after that many seconds of an outage, and resumes when you read it again.
         """
-        return Watch(self._client, Events(self._client._cluster, self.name, topics, after, index, patience))
+        return Watch(self._client, Events(self._client._cluster, self.name, topics, prefix, after, index, patience))
 
     def _call(self, command: bytes, wait: float, key: str | None) -> tuple[bytes, int]:
         cluster, sender = self._client._cluster, self._client._sender()

@@ -2,14 +2,15 @@
 
 import { Cluster, fsmPath } from "./cluster.js";
 import { findSettings, type Options } from "./context.js";
-import { BadCall, CoracleError } from "./errors.js";
+import { BadCall, CoracleError, errorOf } from "./errors.js";
 import { text } from "./exchange.js";
 import { createFsm, type CreateFsmOptions, type FsmInfo, listFsms, removeFsm } from "./fsms.js";
 import { fromJson, toJson } from "./json.js";
 import { type Applied, applied, Lane } from "./lane.js";
 import { Queries } from "./queries.js";
+import { startingWatches, WATCH_IS_STARTING } from "./starting.js";
 import { Waiter } from "./waiter.js";
-import { Watch, type WatchOptions } from "./watch.js";
+import { startWatch, type StartingWatch, type WatchOptions } from "./watch.js";
 
 /** The maximum number of fsms whose sessions are cached. A program may have one fsm per user. */
 const MAX_FSMS = 1024;
@@ -133,9 +134,14 @@ export class Fsm {
     return (await this.#send(own, options)).reply.slice();
   }
 
-  /** Watches the fsm's events, starting now, after a cursor, or after a log index. */
-  watch<T = unknown>(options: WatchOptions = {}): Watch<T> {
-    return new Watch<T>(this.#cluster, this.name, options);
+  /**
+   * Watches the fsm's events, starting now, after a cursor, or after a log index.
+   *
+   * The watch receives the events of every command that this program sends to the fsm from now on. Await the watch
+   * before you tell another program to send commands.
+   */
+  watch<T = unknown>(options: WatchOptions = {}): StartingWatch<T> {
+    return startWatch<T>(this.#cluster, this.name, options);
   }
 
   #call(method: string, args: object | undefined, options: CommandOptions | undefined): Promise<Applied> {
@@ -180,6 +186,8 @@ export class Fsm {
       disconnectsEarly: true,
       signal: options.signal,
     };
+    const watches = startingWatches(this.#cluster, this.name, attempt.deadline, options.signal);
+    if (watches && !(await watches)) throw options.signal?.aborted ? options.signal.reason : errorOf(WATCH_IS_STARTING);
     return applied(await this.#cluster.sendWithRetries(attempt, true));
   }
 

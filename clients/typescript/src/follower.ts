@@ -49,7 +49,8 @@ export class Follower<T> {
   /** The start time of the current connection attempt. Undefined while the stream is healthy. */
   #attemptStart: number | undefined;
 
-  constructor(cluster: Cluster, fsm: string, { topics = [], after, index, patienceMs, signal }: WatchOptions) {
+  constructor(cluster: Cluster, fsm: string, options: WatchOptions) {
+    const { topics = [], prefixes = [], after, index, patienceMs, signal } = options;
     if (after !== undefined && index !== undefined) {
       throw new BadCall("a watch accepts `after` or `index`, but not both", "bad-call");
     }
@@ -59,6 +60,7 @@ export class Follower<T> {
     this.#fsm = fsm;
     this.#path = `${fsmPath(fsm)}/watch?`;
     this.#topics = topics.map((topic) => `topic=${encodeUrlPart(topic)}`);
+    this.#topics.push(...prefixes.map((prefix) => `prefix=${encodeUrlPart(prefix)}`));
     this.#signal = signal;
     this.#from = index === undefined ? [] : [`index=${index}`];
     if (after !== undefined) this.#from = [`after=${encodeUrlPart(after)}`];

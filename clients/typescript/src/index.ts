@@ -5,4 +5,4 @@ export type { CommandOptions, Consistency, QueryOptions, Result } from "./client
 export type { Options } from "./context.js";
 export { BadCall, CoracleError, Gap, NotApplied, NotYet, Refused, Unknown } from "./errors.js";
 export type { CreateFsmOptions, FsmInfo } from "./fsms.js";
-export type { Event, Watch, WatchOptions } from "./watch.js";
+export type { Event, StartingWatch, Watch, WatchOptions } from "./watch.js";

@@ -6,6 +6,7 @@ import { type Cluster, INITIAL_BACKOFF, fsmPath, MAX_BACKOFF, sleep } from "./cl
 import { CLOSED, errorOf, noResponse, NotApplied, type Problem, readProblem, Refused, Unknown } from "./errors.js";
 import { type Response, text } from "./exchange.js";
 import { onAbort } from "./signals.js";
+import { startingWatches, WATCH_IS_STARTING } from "./starting.js";
 
 /**
  * The maximum number of commands per batch, which a node applies in one step. With more, the node could discard the
@@ -130,6 +131,8 @@ export class Lane {
   async #sendWithRetries(jobs: Job[]): Promise<Problem> {
     let problem: Problem = { code: "busy", detail: "timed out waiting for earlier commands of this client" };
     let [pause, isRenewed] = [INITIAL_BACKOFF, false];
+    const watches = startingWatches(this.#cluster, this.#fsm, Math.max(...jobs.map((job) => job.deadline)));
+    if (watches && !(await watches)) return WATCH_IS_STARTING;
     while (!this.#cluster.isClosed) {
       const now = performance.now();
       for (const job of jobs) if (job.deadline <= now && !job.isOver) fail(job, errorOf(problem, this.#inDoubt));

@@ -2,6 +2,7 @@
 
 import type { Cluster } from "./cluster.js";
 import { Follower } from "./follower.js";
+import { trackStart } from "./starting.js";
 
 export interface Event<T = unknown> {
   topic: string;
@@ -13,8 +14,13 @@ export interface Event<T = unknown> {
 }
 
 export interface WatchOptions {
-  /** Selects the events whose topic starts with one of these prefixes. */
+  /**
+   * Selects the events on these topics and on those that follow them after a `/`. A topic that does not end in a letter
+   * or digit, such as `key/`, is a prefix.
+   */
   topics?: readonly string[];
+  /** Also selects the events whose topic starts with one of these prefixes. */
+  prefixes?: readonly string[];
   /** Starts after the event with this cursor. */
   after?: string;
   /** Starts after this log index, for example the index returned by `queryAt`. */
@@ -32,26 +38,46 @@ export interface WatchOptions {
 const finalizer =
   globalThis.FinalizationRegistry && new FinalizationRegistry<Follower<unknown>>((follower) => follower.close());
 
+/** The state that a `StartingWatch` shares with the `Watch` to which it resolves. */
+interface Subscription<T> {
+  follower: Follower<T>;
+  /** The start of a watch that begins now. Its failure is final, because a later start would miss events. */
+  started?: Promise<void>;
+}
+
+async function begin(follower: Follower<unknown>): Promise<void> {
+  // The first frame is a heartbeat that contains the starting cursor.
+  while (!follower.hasStarted && follower.isActive()) await follower.step();
+}
+
+export function startWatch<T>(cluster: Cluster, fsm: string, options: WatchOptions): StartingWatch<T> {
+  const subscription: Subscription<T> = { follower: new Follower(cluster, fsm, options) };
+  finalizer?.register(subscription, subscription.follower);
+  // A watch with a given position misses nothing, however late it connects.
+  if (options.after === undefined && options.index === undefined) {
+    trackStart(cluster, fsm, (subscription.started = begin(subscription.follower)));
+  }
+  return new StartingWatch(subscription);
+}
+
 /** An ordered stream of events, without gaps or duplicates. */
 export class Watch<T = unknown> implements AsyncIterable<Event<T>> {
-  readonly #follower: Follower<T>;
+  readonly #subscription: Subscription<T>;
 
   /** Use `Fsm.watch`. */
-  constructor(cluster: Cluster, fsm: string, options: WatchOptions) {
-    this.#follower = new Follower(cluster, fsm, options);
-    finalizer?.register(this, this.#follower);
+  constructor(subscription: Subscription<T>) {
+    this.#subscription = subscription;
   }
 
-  /** Starts the watch now. Otherwise the watch starts when the first event is requested. */
-  async start(): Promise<this> {
-    // The first frame is a heartbeat that contains the starting cursor.
-    while (!this.#follower.hasStarted && this.#follower.isActive()) await this.#follower.step();
-    return this;
+  /** Resolves when the watch is established. */
+  async start(): Promise<Watch<T>> {
+    await (this.#subscription.started ?? begin(this.#subscription.follower));
+    return new Watch(this.#subscription);
   }
 
   /** Ends the iteration. Leaving the loop does that too. */
   close(): void {
-    this.#follower.close();
+    this.#subscription.follower.close();
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<Event<T>> {
@@ -64,10 +90,22 @@ export class Watch<T = unknown> implements AsyncIterable<Event<T>> {
   }
 
   async *#events(): AsyncGenerator<Event<T>> {
-    while (this.#follower.isActive()) {
-      const event = this.#follower.ready.pop();
+    const { follower, started } = this.#subscription;
+    if (follower.isActive()) await started;
+    while (follower.isActive()) {
+      const event = follower.ready.pop();
       if (event) yield event;
-      else await this.#follower.step();
+      else await follower.step();
     }
+  }
+}
+
+/** A watch that can be read at once, or awaited until it is established. */
+export class StartingWatch<T = unknown> extends Watch<T> implements PromiseLike<Watch<T>> {
+  then<A = Watch<T>, B = never>(
+    onStarted?: ((watch: Watch<T>) => A | PromiseLike<A>) | null,
+    onFailed?: ((error: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    return this.start().then(onStarted, onFailed);
   }
 }

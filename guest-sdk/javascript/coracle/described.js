@@ -31,7 +31,7 @@ const PRIMITIVES = new Map(
     [String, { type: "string" }],
     [Boolean, { type: "boolean" }],
     [Number, { type: "number" }],
-    [Integer, { type: "integer" }],
+    [Integer, { type: "integer", minimum: Number.MIN_SAFE_INTEGER, maximum: Number.MAX_SAFE_INTEGER }],
     [BigInt, { type: "integer", format: "bigint" }],
     [Date, TIME],
     [Uint8Array, { type: "string", format: "byte" }],

@@ -6,7 +6,6 @@ import { SHORT, asciiBytes, encoded, fromLetters, fromUtf8, isAscii, number, toB
 import { running } from "./effects.js";
 import { Refusal, Wait } from "./endings.js";
 import { declared, wireName } from "./methods.js";
-import { SAMPLE_PERIOD, warnIfMistyped } from "./outputs.js";
 import { drain, isAsync, settled } from "./promise.js";
 
 /** @import { Classes } from "./classes.js" */
@@ -44,7 +43,6 @@ export function dispatcher(Machine, classes, host, docs, tables) {
   const [commands, queries, timerTargets] = [only("command"), only("query"), only("command", "timer")];
   const toJson = jsonWriter(answerWriter(classes));
   const encodeText = tables?.store.imports.encodeText;
-  let results = 0;
   Object.assign(running, { host, toJson, method: (/** @type {string} */ name) => methods.get(wireName(name)) });
 
   return {
@@ -91,7 +89,6 @@ export function dispatcher(Machine, classes, host, docs, tables) {
           tables?.begin(true);
           const outcome = method.code.call(machine, args);
           const json = toJson(isAsync ? settled(outcome) : outcome, method.givesFloats);
-          if (++results % SAMPLE_PERIOD === 0) warnIfMistyped(method, json);
           tables?.commit();
           tables?.end(true);
           reply[slot + 1] = SHORT[json.length] ?? number(json.length);
@@ -124,7 +121,6 @@ export function dispatcher(Machine, classes, host, docs, tables) {
         const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
         tables?.beginQuery();
         const json = toJson(settled(method.code.call(machine, args)), method.givesFloats);
-        if (++results % SAMPLE_PERIOD === 0) warnIfMistyped(method, json);
         tables?.endQuery();
         return (encodeText ?? toBytes)(json);
       } catch (error) {

@@ -1,36 +1,13 @@
-// Checks results and events against their declared types, as `coracle test` does.
-
-import { parseExact } from "./bare.js";
+// Checks results and events against their declared types in unit tests, as a node does.
 
 /** @import { Described } from "./described.js" */
 /** @import { Method } from "./methods.js" */
-
-/** On a node, one in this many results is checked. The period is prime, so alternating methods are all sampled. */
-export const SAMPLE_PERIOD = 251;
-const MAX_SAMPLED_CHARACTERS = 4096;
-
-/** @type {WeakSet<Method>} */
-const mistyped = new WeakSet();
 
 /**
  * Returns the type to check a result against. Null is not enforced, as it may be inferred from the source.
  * @type {(method: Method) => Described}
  */
 export const resultType = ({ kind, result }) => (kind === "timer" || result.type === "null" ? {} : result);
-
-/**
- * Warns once per method about a result of the wrong type. Failing the call would break existing clients.
- * @type {(method: Method, json: string) => void}
- */
-export function warnIfMistyped(method, json) {
-  if (json.length > MAX_SAMPLED_CHARACTERS || mistyped.has(method)) return;
-  try {
-    checkedOutput(resultType(method), parseExact(json), "result");
-  } catch (error) {
-    mistyped.add(method);
-    console.warn(`${method.name}: ${error}`);
-  }
-}
 
 /** @type {(json: unknown) => string} */
 function shown(json) {

@@ -44,6 +44,8 @@ const thrown = (error) => () => {
   throw error;
 };
 
+const SAFE_INTEGER = { type: "integer", minimum: 1 - 2 ** 53, maximum: 2 ** 53 - 1 };
+
 test("results and events are JSON, whatever their letters and lengths", () => {
   const { apply } = doing((value) => (emit("k\u00f6/1", value), value));
   for (const value of ["a", "\u00e9\u{1f600}", "x".repeat(200), null, { a: [1.5] }]) {
@@ -169,7 +171,7 @@ test("the schema has the declared types, and calls are held to them", () => {
   }
   const { schema, faults, apply, query } = hosted(Shop, { order: "Orders." });
   const time = { type: "string", format: "date-time", "x-fraction-digits": 3 };
-  const pair = { type: "array", prefixItems: [time, { anyOf: [{ type: "integer" }, { type: "null" }] }] };
+  const pair = { type: "array", prefixItems: [time, { anyOf: [SAFE_INTEGER, { type: "null" }] }] };
   const params = [{ name: "size", type: { enum: ["s", "m"] } }, { name: "at", type: pair, optional: true }, { name: "note", type: {} }];
   const result = { type: "object", title: "Node", properties: { next: {} }, required: [] };
   assert.deepEqual(faults, []);
@@ -201,7 +203,7 @@ test("the schema marks sets and the types of keys", () => {
   );
   assert.deepEqual(schema.methods[0].result, {
     type: "object",
-    "x-keys": { type: "integer" },
+    "x-keys": SAFE_INTEGER,
     additionalProperties: { type: "array", items: { type: "string" }, "x-set": true },
   });
 });
@@ -243,31 +245,4 @@ test("doc comments are those of the default class", () => {
   const other = "class Other {\n  /** No. */\n  add() {}\n}\n";
   assert.deepEqual(docsOf(`${other}export default class A ${members}${other}`), { add: "Adds one." });
   assert.deepEqual(docsOf(`${other}class A ${members}export default A;`), { add: "Adds one." });
-});
-
-test("a plugin passes mistyped results on, and warns once for each method", (context) => {
-  const warn = context.mock.method(console, "warn", () => {}).mock;
-  const node = hosted(
-    class {
-      static commands = { add: { gives: { total: Integer } }, right: { gives: Integer } };
-      static queries = { name: { gives: String } };
-
-      add() {
-        return { total: 0.5 };
-      }
-
-      right() {
-        return 1;
-      }
-
-      name() {
-        return 7;
-      }
-    },
-  );
-  for (let round = 0; round < 600; round++) {
-    assert.deepEqual([...node.apply("add", "right"), node.query("name")], [[0, '{"total":0.5}'], [0, "1"], "7"]);
-  }
-  const warnings = warn.calls.map((call) => call.arguments[0]).sort();
-  assert.match(warnings.join("\n"), /^add: .*result.total is 0.5.*\nname: .*result is 7.*$/);
 });

@@ -1,6 +1,5 @@
 """Implements the host contract for a machine with methods (docs/reference/contract.md)."""
 
-import logging
 from collections.abc import Callable
 from functools import partial
 from reprlib import repr as short
@@ -13,7 +12,6 @@ from .methods import HEAD, LENGTH, Wait
 from .plugin import Plugin, Refused, refusal_for_host, refusing, text_of
 from .schema import CONVERT, schema_of
 from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
-from .typecheck import check_output
 
 if TYPE_CHECKING:
     from .storage.database import Database
@@ -21,10 +19,6 @@ if TYPE_CHECKING:
 OK, REFUSED, NOT_YET, BAD_CALL = range(4)
 # This status flag makes the host undo the command's memory changes. The response frame ends with that command.
 UNDO = 128
-# One in so many of the results that need the general codec is checked against its type.
-# The period is prime, so that alternating calls all get a turn.
-SAMPLE_PERIOD = 251
-MAX_SAMPLED_BYTES = 4096
 # A query has no status code, so these error prefixes take its place.
 QUERY_WAITS, BAD_QUERY = "\x02not yet: ", "\x03bad call: "
 
@@ -39,8 +33,6 @@ class Dispatcher(Plugin):
         self.cls, self.database = cls, database
         self.schema = schema_of(methods, database.declaration() if database else None)
         self.commands, self.queries, self.timers = of_kind(COMMAND), of_kind(QUERY), of_kind(COMMAND, TIMER)
-        self.unchecked_results = 0
-        self.mistyped: set[str] = set()
         self.on_query = self.answer
         running.targets = {each.function: each for each in methods.all if each.kind != QUERY}
         running.position = 0
@@ -144,21 +136,7 @@ class Dispatcher(Plugin):
         result = method.function(state, **arguments)
         if text := method.write_result(result):
             return text.encode() if text.isascii() else text.encode("utf-8", "backslashreplace")
-        answer = b"null" if result is None or method.kind == TIMER else result_json(result)
-        self.unchecked_results += 1
-        if self.unchecked_results >= SAMPLE_PERIOD:
-            self.check_result(method, result, answer)
-        return answer
-
-    def check_result(self, method: Method, result: object, answer: bytes) -> None:
-        self.unchecked_results = 0
-        if method.kind != TIMER and len(answer) <= MAX_SAMPLED_BYTES and method.name not in self.mistyped:
-            try:
-                check_output(method.result, result, "result")
-            except TypeError as wrong:
-                # Do not fail the call, because existing clients may rely on the mistyped value.
-                self.mistyped.add(method.name)
-                logging.getLogger(__package__).warning("%s: %s", method.name, str(wrong))
+        return b"null" if result is None or method.kind == TIMER else result_json(result)
 
 
 @refusing()

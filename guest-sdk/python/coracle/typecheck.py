@@ -71,3 +71,9 @@ def check_output(form: Form, value: object, name: str) -> None:
     # Unlike a state, a result may have private attributes that cannot be saved.
     with suppress(Unfit, RecursionError):
         OutputWriter().checked(form, value, name)
+
+
+def covers(declared: str, topic: str) -> bool:
+    """A topic that ends in a letter or digit covers itself and what follows it after a slash. Any other is a prefix."""
+    is_word = declared[-1:].isalnum() or not declared[-1:].isascii()
+    return topic == declared or topic.startswith(declared + "/" if is_word else declared)

@@ -13,7 +13,7 @@ follow() {
   index=${seen%%,*} entries=${seen#*\"result\":}
   printf '%s\n' "${entries%?}"
   # Watch from the query's log index, so that no change is missed. The watch fails if it detects a gap.
-  exec coracle watch settings "key/$1" --index "${index#*:}"
+  exec coracle watch settings --prefix "key/$1" --index "${index#*:}"
 }
 
 case $#:${1-} in

@@ -192,6 +192,22 @@ class Habits(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as silent:
             asyncio.run(ask(f"http://127.0.0.1:{silent.getsockname()[1]}"))
 
+    def test_a_watch_that_is_not_awaited_has_the_events_of_later_commands(self) -> None:
+        async def first_event(key: str | None) -> object:
+            async with AsyncClient(timeout=PATIENCE) as watcher, AsyncClient(timeout=PATIENCE) as writer:
+                probe = writer.fsm("probe")
+                # With its session open, the writer would be faster than the watcher.
+                await probe.command("add", {"n": 0})
+                watch = watcher.fsm("probe").watch("early")
+                await probe.command("emit", Emitted("early", "first"), idempotency_key=key)
+                await watch
+                await probe.command("emit", Emitted("early", "second"))
+                return (await anext(watch)).data
+
+        for key in None, "early":
+            self.assertEqual(asyncio.run(first_event(key)), "first")
+        self.assertRaises(BadCall, AsyncClient().fsm("probe").watch)
+
     def test_tasks_share_the_events_of_a_watch(self):
         async def share():
             async with AsyncClient(timeout=PATIENCE) as client, client.fsm("probe").watch("shared") as watch:

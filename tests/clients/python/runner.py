@@ -29,7 +29,8 @@ def waiting(step, *names):
 
 
 def watching(step):
-    return some(step, "after", "index") | ({"patience": step["patience_ms"] / 1000} if "patience_ms" in step else {})
+    patience = {"patience": step["patience_ms"] / 1000} if "patience_ms" in step else {}
+    return some(step, "after", "index") | patience | {"prefix": step.get("prefixes", [])}
 
 
 def creating(step):
@@ -124,7 +125,7 @@ class Async:
             case "watch":
                 if self.watch:
                     await self.watch.close()
-                self.watch = await fsm.watch(*step.get("topics", []), **watching(step)).__aenter__()
+                self.watch = await fsm.watch(*step.get("topics", []), **watching(step))
                 return {}
             case "next":
                 events = []

@@ -32,6 +32,7 @@ struct Step {
     min_index: Option<u64>,
     text: String,
     topics: Vec<String>,
+    prefixes: Vec<String>,
     after: Option<String>,
     index: Option<u64>,
     count: usize,
@@ -115,9 +116,12 @@ async fn carry_out(
         }
         "watch" => {
             let topics: Vec<&str> = step.topics.iter().map(String::as_str).collect();
+            let prefixes: Vec<&str> = step.prefixes.iter().map(String::as_str).collect();
             let after = step.after.clone().map(WatchFrom::Cursor);
             let from = after.or(step.index.map(WatchFrom::Index));
-            let mut begun = fsm.watch(&topics, from.unwrap_or_default()).await?;
+            let mut begun = fsm
+                .watch_with_prefixes(&topics, &prefixes, from.unwrap_or_default())
+                .await?;
             if let Some(patience) = step.patience_ms {
                 begun.set_patience(Duration::from_millis(patience));
             }

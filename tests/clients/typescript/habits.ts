@@ -29,6 +29,34 @@ test("integers beyond 2^53 keep their digits", async () => {
   assert.equal(await probe.command("add", { n: -(2n ** 60n) - 1n }), total);
 });
 
+test("a watch that is not awaited has the events of later commands, however slowly it connects", async () => {
+  const slow: typeof fetch = async (url, request) => {
+    if (`${url}`.includes("/watch")) await sleep(300);
+    return fetch(url, request);
+  };
+  const [watcher, writer] = [slow, fetch].map((fetch) => new Client({ ...options, endpoints: [node], token, fetch }));
+  for (const idempotencyKey of [undefined, "early"]) {
+    const watch = watcher.fsm("probe").watch({ topics: ["early"] });
+    await writer.fsm("probe").command("emit", { topic: "early", data: "first" }, { idempotencyKey });
+    await watch;
+    await writer.fsm("probe").command("emit", { topic: "early", data: "second" });
+    assert.equal((await watch[Symbol.asyncIterator]().next()).value.data, "first");
+    watch.close();
+  }
+  for (const own of [watcher, writer]) own.close();
+});
+
+test("a watch that has failed to start never starts later", async () => {
+  let isDown = true;
+  const unreliable: typeof fetch = async (url, request) => (isDown ? Response.error() : fetch(url, request));
+  const own = new Client({ endpoints: [node], token, fetch: unreliable, timeoutMs: 200 });
+  const watch = own.fsm("probe").watch();
+  const failure = await watch.then(undefined, (error) => error);
+  isDown = false;
+  await assert.rejects(watch[Symbol.asyncIterator]().next(), (error) => error === failure);
+  own.close();
+});
+
 /** What a program prints that ends by itself. */
 async function printed(...words: string[]): Promise<string> {
   const { stdout, stderr } = await promisify(execFile)("node", words, { cwd: import.meta.dirname, timeout: 60_000 });

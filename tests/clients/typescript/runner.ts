@@ -20,6 +20,7 @@ interface Step {
   min_index?: number;
   text: string;
   topics?: string[];
+  prefixes?: string[];
   after?: string;
   index?: number;
   count: number;
@@ -60,7 +61,7 @@ async function carryOut(step: Step): Promise<object> {
       return client!.removeFsm(step.fsm).then(() => ({}));
     case "watch":
       watch?.close();
-      watch = await fsm.watch({ topics: step.topics, after: step.after, index: step.index, patienceMs }).start();
+      watch = await fsm.watch({ ...step, patienceMs });
       return {};
     case "next": {
       const [events, skip, taken] = [watch![Symbol.asyncIterator](), step.skip ?? 0, [] as object[]];

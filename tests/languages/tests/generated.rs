@@ -1,4 +1,4 @@
-//! Generated clients with native types read what machines write, and write what machines read.
+//! Generated clients read what machines write, and write what machines read.
 //!
 //! `generated/types.json` describes the plugin `probe`, which passes any JSON on, with every format in it.
 
@@ -69,17 +69,11 @@ fn works(language: &str, ending: &str, client: &'static str, file: fn(&str) -> S
         "$ROOT/tests/languages/generated/types.json",
         "$ROOT/host/crates/stubs/tests/shop.json",
     );
-    for (fsm, schema, flag) in [
-        ("probe", types, "--native-types"),
-        ("shop", "../shop.json", "--native-types"),
-        ("odd", odd, "--native-types"),
-        ("plain", types, ""),
-        ("plainodd", odd, ""),
-    ] {
+    for (fsm, schema) in [("probe", types), ("shop", "../shop.json"), ("odd", odd)] {
         // Out of the way of gofmt, which would change the quotation marks in their comments.
         let folder = if schema == odd { "names/" } else { "" };
         place.run(&format!(
-            "coracle client {fsm} --lang {language} --schema {schema} {flag} --out {folder}{}",
+            "coracle client {fsm} --lang {language} --schema {schema} --out {folder}{}",
             file(fsm)
         ));
     }

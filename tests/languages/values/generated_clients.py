@@ -13,7 +13,6 @@ from hosts import CallFailed
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-MODES = {"plain": [], "native": ["--native-types"], "exact": ["--exact-types"]}
 
 BUILD_TYPESCRIPT = """
     cp "$ROOT/tests/clients/typescript/package.json" .
@@ -70,9 +69,8 @@ class Driver:
         self.language, self.folder = language, folder
         tools = TOOLCHAINS[language]
         for machine in LANGUAGES:
-            for mode, flags in MODES.items():
-                package = ["--package", machine + mode] if language == "go" else []
-                generate(folder, machine, language, tools.generated_file.format(machine + mode), *flags, *package)
+            package = ["--package", machine + "exact"] if language == "go" else []
+            generate(folder, machine, language, tools.generated_file.format(machine + "exact"), *package)
         shutil.copy(HERE / "clients" / tools.driver, folder / tools.driver.removesuffix(".txt"))
         source, place, _ = EXACT_PROGRAMS[language]
         (folder / place).parent.mkdir(exist_ok=True)
@@ -85,9 +83,9 @@ class Driver:
         command = ["sh", "-ec", EXACT_PROGRAMS[self.language][-1]]
         return subprocess.run(command, cwd=self.folder, env=environment(self.folder), check=False)
 
-    def ask(self, verb: str, machine: str, mode: str, field: str, **others: Any) -> Any:
+    def ask(self, verb: str, machine: str, field: str, **others: Any) -> Any:
         assert self.process.stdin and self.process.stdout
-        request = {"verb": verb, "module": machine + mode, "fsm": machine, "field": field, **others}
+        request = {"verb": verb, "module": machine + "exact", "fsm": machine, "field": field, **others}
         self.process.stdin.write(json.dumps(request).encode() + b"\n")
         self.process.stdin.flush()
         answer = json.loads(self.process.stdout.readline())

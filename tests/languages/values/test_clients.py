@@ -1,4 +1,4 @@
-"""Takes each case through the generated clients of each machine, with plain, native and exact types.
+"""Takes each case through the generated clients of each machine.
 
 A driver in clients/ answers each line of JSON with one line. The request's `verb` is one of these:
 
@@ -14,7 +14,7 @@ import re
 
 import pytest
 from cases import CASES, LANGUAGES, Case, meaning
-from generated_clients import MODES, TOOLCHAINS, Driver
+from generated_clients import TOOLCHAINS, Driver
 from hosts import CallFailed, Node
 
 VALID = [(machine, case) for machine in LANGUAGES for case in CASES if case.fits(machine)]
@@ -43,15 +43,11 @@ NATIVE_TYPES = {
     "uuid": ("UUID", "String", "coracle.UUID"),
     "colour": ("Colour", "String", ".*Colour"),
     "reals": ("list", "Array", r".*List\[float64\]"),
-    "tags": ("list", "Array", r".*List\[string\]"),
+    "tags": ("set", "Set", r".*List\[string\]"),
     "pair": ("tuple", "Array", r".*Tuple2\[int64,int64\]"),
     "counts": ("dict( of str)?", "Object", r".*Map\[int64\]"),
-    "names": ("dict of str", "Object", r".*Map\[string\]"),
-    "line": (".*Line_?", "Object", ".*Line_?"),
-}
-EXACT_TYPES = NATIVE_TYPES | {
-    "tags": ("set", "Set", r".*List\[string\]"),
     "names": ("dict of int", "Map of number", r".*MapOf\[int64,string\]"),
+    "line": (".*Line_?", "Object", ".*Line_?"),
 }
 # Where a machine's schema declares a more general type.
 GENERAL_TYPES = {
@@ -64,7 +60,6 @@ UNSENDABLE = {
     "typescript": ["real", "reals", "time", "counts"],
     "go": ["real", "reals", "text", "counts", "time", "instant"],
 }
-each_mode = pytest.mark.parametrize("mode", MODES)
 
 
 @pytest.fixture(scope="module", params=TOOLCHAINS)
@@ -82,64 +77,62 @@ def prepare(machine, case):
     return node
 
 
-def expected_value(client, machine, mode, case):
-    if mode != "plain" and case.field == "real":
+def expected_value(client, machine, case):
+    if case.field == "real":
         return float(case.expected(machine))
     # A duration in TypeScript is a float, which holds nanoseconds.
-    if mode == "plain" or (client, case.field) == ("typescript", "duration"):
+    if (client, case.field) == ("typescript", "duration"):
         return case.expected(machine)
     return case.expected(machine, "javascript" if client == "typescript" else client)
 
 
-def expected_type(client, machine, mode, case):
+def expected_type(client, machine, case):
     if client == "typescript" and case.field in ("integer", "big") and abs(int(case.json)) > 2**53:
         return "BigInt"
-    types = GENERAL_TYPES.get((machine, case.field), (EXACT_TYPES if mode == "exact" else NATIVE_TYPES)[case.field])
+    types = GENERAL_TYPES.get((machine, case.field), NATIVE_TYPES[case.field])
     return dict(zip(TOOLCHAINS, types))[client]
 
 
-def exceeds_go_type(machine, mode, case):
+def exceeds_go_type(machine, case):
     if case.field == "big":
-        is_int64 = mode == "plain" or (machine, "big") in GENERAL_TYPES
+        is_int64 = (machine, "big") in GENERAL_TYPES
         return is_int64 and abs(int(case.json)) >= 2**63
     return case.field == "real" and isinstance(json.loads(case.json), str)
 
 
-def check_unreadable(driver, machine, mode, case):
+def check_unreadable(driver, machine, case):
     node = prepare(machine, case)
     for verb in "result", "event":
         # An error may quote the whole reply, so a name in quotation marks does not count.
         with pytest.raises(CallFailed, match=rf"\b{case.field}[: ]"):
-            driver.ask(verb, machine, mode, case.field, index=node.index - 1)
+            driver.ask(verb, machine, case.field, index=node.index - 1)
 
 
-@each_mode
 @pytest.mark.parametrize(("machine", "case"), VALID, ids=str)
-def test_result_event_and_argument(driver, machine, mode, case):
-    if driver.language == "go" and exceeds_go_type(machine, mode, case):
-        check_unreadable(driver, machine, mode, case)
+def test_result_event_and_argument(driver, machine, case):
+    if driver.language == "go" and exceeds_go_type(machine, case):
+        check_unreadable(driver, machine, case)
         return
-    node, expected = prepare(machine, case), expected_value(driver.language, machine, mode, case)
+    node, expected = prepare(machine, case), expected_value(driver.language, machine, case)
     for verb in "result", "event":
-        answer = driver.ask(verb, machine, mode, case.field, index=node.index - 1)
+        answer = driver.ask(verb, machine, case.field, index=node.index - 1)
         assert meaning(case.field, json.loads(answer["json"])) == expected
-        assert mode == "plain" or re.fullmatch(expected_type(driver.language, machine, mode, case), answer["type"])
+        assert re.fullmatch(expected_type(driver.language, machine, case), answer["type"])
     if isinstance(expected, float) and not math.isfinite(expected):
         with pytest.raises(CallFailed, match=rf"value\W+{case.field}\b"):
-            driver.ask("argument", machine, mode, case.field)
+            driver.ask("argument", machine, case.field)
         return
-    driver.ask("argument", machine, mode, case.field)
+    driver.ask("argument", machine, case.field)
     node.index += 1
     assert meaning(case.field, node.event("value/echo")[case.field]) == expected
 
 
-@each_mode
-def test_an_invalid_argument_is_named(driver, mode):
+def test_an_invalid_argument_is_named(driver):
     for machine, case in INVALID:
         # The Go compiler rejects the other invalid values.
-        if driver.language != "go" or case.field in ("colour", "amount") or case.field == "names" and mode != "exact":
+        if driver.language != "go" or case.field in ("colour", "amount"):
             with pytest.raises(CallFailed, match=rf"value\W+{case.field}\b"):
-                driver.ask("invalid", machine, mode, case.field, json=case.json)
+                driver.ask("invalid", machine, case.field, json=case.json)
                 pytest.fail(f"{machine} accepted {case}")
 
 
@@ -150,7 +143,7 @@ def test_keys_and_sets_of_many_types(driver):
 def test_a_value_that_json_cannot_represent_is_named(driver):
     for field in UNSENDABLE[driver.language]:
         with pytest.raises(CallFailed, match=rf"value\W+{field}\b"):
-            driver.ask("unsendable", "python", "native", field)
+            driver.ask("unsendable", "python", field)
 
 
 @pytest.mark.parametrize(
@@ -162,4 +155,4 @@ def test_a_value_that_json_cannot_represent_is_named(driver):
     ids=str,
 )
 def test_a_time_that_the_client_cannot_represent_is_named(driver, case):
-    check_unreadable(driver, "rust", "native", case)
+    check_unreadable(driver, "rust", case)

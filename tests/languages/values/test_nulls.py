@@ -8,26 +8,27 @@ from dataclasses import asdict, dataclass, replace
 from importlib import import_module
 
 import pytest
-from generated_clients import BUILD_GO, MODES, ROOT, environment, generate
+from generated_clients import BUILD_GO, ROOT, environment, generate
 
 FIELDS = {"name": {"type": "string"}, "remind-in": {"anyOf": [{"type": "integer"}, {"type": "null"}]}, "tag": {}}
 
 
-@pytest.fixture(params=MODES)
-def patient(request, tmp_path, monkeypatch):
+@pytest.fixture
+def patient(tmp_path, monkeypatch):
     record = {"type": "object", "title": "Patient", "properties": FIELDS}
     method = {"name": "save", "kind": "command", "params": [{"name": "patient", "type": record}]}
     (tmp_path / "schema.json").write_text(json.dumps({"methods": [method]}))
     monkeypatch.syspath_prepend(ROOT / "clients/python")
     monkeypatch.syspath_prepend(tmp_path)
-    generate(tmp_path, "clinic", "python", "clinic.py", "--schema", "schema.json", *MODES[request.param])
+    generate(tmp_path, "clinic", "python", "clinic.py", "--schema", "schema.json")
     yield import_module("clinic").Patient
     del sys.modules["clinic"]
 
 
-def test_none_selects_the_default_unless_it_replaces_a_value(patient):
-    assert patient()._json() == patient(name=None, tag=None)._json() == {}
-    assert patient(remind_in=None)._json() == patient(None, None)._json() == {}
+def test_none_is_null_and_an_omitted_field_selects_the_default(patient):
+    assert patient()._json() == patient(name=None)._json() == {}
+    assert patient(remind_in=None)._json() == {"remind-in": None}
+    assert replace(patient(tag=None), name="ann")._json() == {"name": "ann", "tag": None}
     assert replace(patient(), name="ann")._json() == {"name": "ann"}
     assert replace(replace(patient(), remind_in=2), remind_in=None)._json() == {"remind-in": None}
 
@@ -45,17 +46,17 @@ def test_subclasses_keep_their_constructors(patient):
             assert self.name
 
     class Custom(patient):
-        def __init__(self, name, remind_in=None, tag=None):
-            super().__init__(name, remind_in, tag)
+        def __init__(self, name, **others):
+            super().__init__(name=name, **others)
 
     for cls in Validated, Custom:
-        assert replace(cls("ann"), name="bo")._json() == {"name": "bo"}
+        assert replace(cls(name="ann"), name="bo")._json() == {"name": "bo"}
 
 
 def test_the_record_keeps_its_fields_and_types(patient, tmp_path):
     assert patient() == patient(remind_in=None)
     assert vars(patient()) == asdict(patient())
-    assert tuple(asdict(patient())) == patient.__match_args__ == ("name", "remind_in", "tag")
+    assert tuple(asdict(patient())) == ("name", "remind_in", "tag")
     (tmp_path / "use.py").write_text("import clinic, dataclasses\ndataclasses.replace(clinic.Patient(), name='ann')")
     command = ["mypy", "--strict", "--follow-imports=silent", "--cache-dir=../mypy", "use.py", "clinic.py"]
     subprocess.run(command, cwd=tmp_path, env=environment(tmp_path), check=True)
@@ -84,15 +85,11 @@ func main() {
 """
 
 
-@pytest.mark.parametrize("mode", MODES)
-def test_a_go_record_sends_null_for_a_received_field_or_the_generator_warns(mode, tmp_path, capfd):
+def test_a_go_record_sends_null_for_a_received_field(tmp_path):
     record = {"type": "object", "title": "Patient", "properties": FIELDS | {"MarshalJSON": {}}}
     method = {"name": "save", "kind": "command", "params": [{"name": "patient", "type": record}]}
-    options = "--schema", "schema.json", "--package", "main", *MODES[mode]
-    for result, flags, warns in ({}, [], False), (record, [], True), (record, ["--keep-nulls"], False):
-        (tmp_path / "schema.json").write_text(json.dumps({"methods": [method | {"result": result}]}))
-        generate(tmp_path, "clinic", "go", "clinic.go", *options, *flags)
-        assert ("null in Patient." in capfd.readouterr().err) == warns
+    (tmp_path / "schema.json").write_text(json.dumps({"methods": [method]}))
+    generate(tmp_path, "clinic", "go", "clinic.go", "--schema", "schema.json", "--package", "main")
     (tmp_path / "main.go").write_text(GO_PROGRAM)
     script = BUILD_GO + 'gofmt -d clinic.go; CGO_ENABLED=0 go vet .; ./driver "$@"'
     received = [{}, {"name": "ann", "remind-in": None}, {"remind-in": 2, "tag": 2**64 + 1}, {"tag": None}]

@@ -24,6 +24,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("host/crates/contract/src/schema.rs", &[("bytes of a method's", "MAX_NAME_BYTES")]),
     ("host/crates/contract/src/schema/types.rs", &[("parts of an argument", "MAX_STEPS")]),
+    ("host/crates/contract/src/schema/output.rs", &[("steps per byte", "STEPS_PER_BYTE")]),
     ("host/crates/driver/src/fsm/options.rs", &[("fuel between", "checkpoint_fuel")]),
     ("host/crates/runtime/src/stage.rs", &[("memories", "memories"), ("functions", "functions")]),
     ("host/crates/node/src/output/", &[("log output that a node", "MAX_WAITING_BYTES")]),

@@ -249,7 +249,8 @@ export class RowType {
         return {};
       case "value":
       case "check":
-        return { ...described(type, "output", this.classes), title: undefined };
+        // A stored row type has no bounds. With them, an upgrade would count every integer column as narrowed.
+        return { ...described(type, "output", this.classes), title: undefined, minimum: undefined, maximum: undefined };
       case "nullable":
         return { anyOf: [inner(type.parts?.[0]), { type: "null" }] };
       case "tuple":

@@ -29,7 +29,7 @@ function lossOf(old, now, path) {
 }
 
 /**
- * Compares two types without alternatives. This SDK never declares a `minimum` or a `maximum`.
+ * Compares two types without alternatives. This SDK declares no `minimum` or `maximum` in a row.
  * @type {typeof lossOf}
  */
 function lossOfOne(old, now, path) {

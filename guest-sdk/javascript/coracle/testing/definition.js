@@ -100,8 +100,9 @@ function withApply(Machine, classes, toJson) {
   return { hasMethods: false, callables, method: () => undefined, toJson };
 }
 
-/** @type {(name: string, topic: string) => boolean} A declared topic is a prefix if it ends with a slash. */
-const covers = (name, topic) => (name.endsWith("/") ? topic.startsWith(name) : topic === name);
+/** @type {(name: string, topic: string) => boolean} A declared topic covers the topics that a watch on it receives. */
+const covers = (name, topic) =>
+  topic === name || topic.startsWith(/[\dA-Za-z\P{ASCII}]$/u.test(name) ? `${name}/` : name);
 
 /** @param {string | Uint8Array} given */
 function textOf(given) {

@@ -26,7 +26,7 @@ from ..signatures import COMMAND, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
 from ..text import FLOATS, parse
 from ..times import EPOCH
-from ..typecheck import check_output
+from ..typecheck import check_output, covers
 from .clock import Clock
 from .outbox import Outbox, QueueFull, is_answer
 from .store import MemoryStore
@@ -332,8 +332,8 @@ class Harness(Generic[M]):
                 vars(running).update(usual)
 
     def _check_event(self, topic: str, data: object) -> None:
-        """As in `coracle test`, a declared topic applies to longer topics only if it ends with a slash."""
-        matching = [name for name in self._topics if name == topic or name.endswith("/") and topic.startswith(name)]
+        """As on a node, a declared topic covers the topics that a watch on it receives."""
+        matching = [name for name in self._topics if covers(name, topic)]
         if matching:
             check_output(self._topics[max(matching, key=len)], data, f"event {topic}")
 

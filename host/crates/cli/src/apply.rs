@@ -18,10 +18,11 @@ Prints the fsm's reply. With -o json, the output is {\"index\":I,\"replayed\":BO
 reply_base64 instead of reply if the reply is not UTF-8. A command is applied only once, even if the request
 is retried.
 
-With --lines, each non-blank line of the file is a command. The commands are applied in order and once each,
+With --lines, each non-empty line of the file is a command. The commands are applied in order and once each,
 even if the leader changes. The load stops at the first line that fails. To continue an interrupted load, pass
---resume with the session that was printed at its start. The file may be UTF-8 or UTF-16, with LF, CRLF or CR
-line endings. Whitespace at the ends of lines is removed.
+--resume with the session that was printed at its start. Lines end in LF or CRLF, and keep all their other
+characters. The file is UTF-8, or UTF-16 with a byte order mark. A load does not time out while the fsm keeps
+applying commands.
 
 Examples:
   coracle apply kv put boat coracle

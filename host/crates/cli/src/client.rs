@@ -8,7 +8,6 @@ use std::thread;
 use clap::{Args, ValueEnum};
 use coracle_contract::{MAX_SCHEMA_BYTES, Schema};
 use coracle_runtime::STACK_BYTES;
-use coracle_stubs::Types;
 use serde_json::json;
 
 use super::{Failure, Global, build, call, console, plugin};
@@ -23,24 +22,22 @@ for each declared topic. The file requires the Coracle client library for its la
 upgrade that changes the methods. See docs/authors/generated-clients.md.
 
 Examples:
-  coracle client jobs --lang python --exact-types --out jobs.py
-  coracle client jobs --lang go --exact-types --keep-nulls --out jobs/jobs.go
-  coracle client jobs --lang typescript --exact-types --schema jobs.wasm")]
+  coracle client jobs --lang python --out jobs.py
+  coracle client jobs --lang go --out jobs/jobs.go
+  coracle client jobs --lang typescript --schema jobs.wasm")]
 pub(super) struct Client {
     /// The name of the fsm
     fsm: String,
     /// The language of the file
     #[arg(long, value_name = "LANGUAGE", value_enum)]
     lang: Language,
-    /// Use the language's own types for times, durations, decimals, UUIDs, bytes and enums, and type events by topic
-    #[arg(long)]
-    native_types: bool,
-    /// Like --native-types, and also keep sets, the types of map keys and the range of integers. Best for new programs
-    #[arg(long)]
-    exact_types: bool,
-    /// In Go, send a received null back as null, instead of omitting the field. Best for new programs
-    #[arg(long)]
-    keep_nulls: bool,
+    /// Give each value its declared type, and keep nulls. This is the default
+    #[arg(
+        long = "exact-types",
+        alias = "keep-nulls",
+        overrides_with = "_exact_types"
+    )]
+    _exact_types: bool,
     /// Write this file instead of stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -65,11 +62,6 @@ impl Client {
         if self.package.is_some() && self.lang != Language::Go {
             return Err(Failure::usage("--package applies only to Go"));
         }
-        if self.keep_nulls && self.lang != Language::Go {
-            return Err(Failure::usage(
-                "--keep-nulls applies only to Go: other clients always keep nulls",
-            ));
-        }
         let schema = match &self.schema {
             Some(file) => read(file)?,
             None => {
@@ -78,35 +70,10 @@ impl Client {
             }
         };
         let (fsm, package) = (&self.fsm, self.package.as_deref());
-        let types = match (self.exact_types, self.native_types) {
-            (true, _) => Types::Exact,
-            (false, true) => Types::Native,
-            (false, false) => Types::Plain,
-        };
-        if self.lang == Language::Go
-            && !self.keep_nulls
-            && let Some(field) = coracle_stubs::go_field_that_loses_null(&schema, types)
-        {
-            console::message(&format!(
-                "warning: if this client receives null in {field} and sends the record back, the machine stores the \
-                 field's default instead; add --keep-nulls"
-            ));
-        }
-        let source = match (self.lang, self.native_types) {
-            (Language::Go, _) if self.keep_nulls => {
-                coracle_stubs::go_keeping_nulls(fsm, &schema, package, types)
-            }
-            (Language::Python, _) if self.exact_types => coracle_stubs::exact_python(fsm, &schema),
-            (Language::Typescript, _) if self.exact_types => {
-                coracle_stubs::exact_typescript(fsm, &schema)
-            }
-            (Language::Go, _) if self.exact_types => coracle_stubs::exact_go(fsm, &schema, package),
-            (Language::Python, false) => coracle_stubs::python(fsm, &schema),
-            (Language::Python, true) => coracle_stubs::native_python(fsm, &schema),
-            (Language::Typescript, false) => coracle_stubs::typescript(fsm, &schema),
-            (Language::Typescript, true) => coracle_stubs::native_typescript(fsm, &schema),
-            (Language::Go, false) => coracle_stubs::go(fsm, &schema, package),
-            (Language::Go, true) => coracle_stubs::native_go(fsm, &schema, package),
+        let source = match self.lang {
+            Language::Python => coracle_stubs::python(fsm, &schema),
+            Language::Typescript => coracle_stubs::typescript(fsm, &schema),
+            Language::Go => coracle_stubs::go(fsm, &schema, package),
         };
         if let Some(file) = &self.out {
             write(file, &source)?;

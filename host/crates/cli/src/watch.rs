@@ -26,14 +26,20 @@ retrying and prints a warning to stderr. For node events, see `coracle events`.
 
 Examples:
   coracle watch jobs
-  coracle watch settings key/db. --index 0     all retained events with this topic prefix
+  coracle watch settings key/user-1              not key/user-17
+  coracle watch settings --prefix key/user-1     also key/user-17
+  coracle watch settings key/db. --index 0       from the first event, if the fsm still retains it
   coracle watch jobs dead --count 1 -o json")]
 pub(super) struct Watch {
     /// The name of the fsm
     fsm: String,
-    /// Show only events whose topic starts with one of these prefixes
+    /// Show the events on these topics and on those that follow them after a `/`. A topic that does not end in a letter
+    /// or digit, such as `key/`, is a prefix
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Show the events whose topic starts with this text. May be repeated
+    #[arg(long = "prefix", value_name = "TEXT")]
+    prefixes: Vec<String>,
     /// Resume after the event with this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
@@ -70,7 +76,8 @@ impl Watch {
         };
         let fsm = global.discovering_client().await?.fsm(&self.fsm);
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
-        let mut watch = fsm.watch(&topics, from).await?;
+        let prefixes: Vec<_> = self.prefixes.iter().map(String::as_str).collect();
+        let mut watch = fsm.watch_with_prefixes(&topics, &prefixes, from).await?;
         if let Some(patience) = self.patience {
             watch.set_patience(patience);
         }

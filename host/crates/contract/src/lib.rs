@@ -21,6 +21,7 @@ pub mod rows;
 mod schema;
 pub mod timer_names;
 pub mod timer_values;
+mod topic;
 mod well_formed;
 
 pub use digest::Digest;
@@ -42,8 +43,9 @@ pub use method::{
 };
 pub use printable::printable;
 pub use schema::{
-    BadCall, Definition, FILL_INDEXES, MAX_SCHEMA_BYTES, Method, MethodKind, Mismatch, ON_MEMBERS,
-    ON_START, Outline, Parameter, Primitive, Schema, SchemaError, Topic, Type,
+    BadCall, Definition, FILL_INDEXES, MAX_SCHEMA_BYTES, Method, MethodKind, Mismatch, Mistyped,
+    ON_MEMBERS, ON_START, Outline, Parameter, Primitive, Schema, SchemaError, Topic, Type,
 };
 pub use timer_names::timer_call;
+pub use topic::covers_topic;
 pub use well_formed::well_formed;

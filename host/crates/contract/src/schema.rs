@@ -1,7 +1,9 @@
 //! The schema of a machine: its methods, with their parameters and results (docs/reference/contract.md).
 
+mod document;
 mod field_order;
 mod outline;
+mod output;
 mod parsing;
 mod types;
 
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use self::outline::{Definition, Outline};
+pub use self::output::Mistyped;
 pub use self::types::{Mismatch, Primitive, Type};
 use crate::catalog::Declaration;
 use crate::{is_topic, printable, well_formed};

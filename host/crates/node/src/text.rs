@@ -41,6 +41,10 @@ pub enum TextError {
     Zero(u64),
     #[error("the value looks like a fragment of UTF-16: read it from a UTF-8 file")]
     CutUtf16,
+    #[error("the input looks like {0} without a byte order mark: save it as UTF-8")]
+    Unmarked(&'static str),
+    #[error("the input has CR but no LF: end each line with LF or CRLF")]
+    OnlyCr,
 }
 
 impl From<TextError> for io::Error {

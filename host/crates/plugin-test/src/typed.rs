@@ -19,16 +19,9 @@ pub(crate) fn type_flaw(schema: &Schema, call: &Call, answer: &Answer) -> Option
         let Change::Effect(Effect::Emit { topic, data }) = change else {
             return None;
         };
-        let declared = schema
-            .events
-            .iter()
-            .filter(|event| match event.topic.ends_with('/') {
-                true => topic.starts_with(event.topic.as_bytes()),
-                false => topic == event.topic.as_bytes(),
-            });
-        let declared = declared.max_by_key(|event| event.topic.len())?;
+        let shape = schema.event_type(topic)?;
         let what = format!("The event on `{}`", excerpt(topic));
-        mismatch(&declared.shape, data, &what)
+        mismatch(shape, data, &what)
     };
     let event = || answer.changes().iter().find_map(of_event);
     let flaw = result.map(|detail| Flaw::of(Rule::Answer, detail));
@@ -38,9 +31,7 @@ pub(crate) fn type_flaw(schema: &Schema, call: &Call, answer: &Answer) -> Option
 }
 
 fn mismatch(shape: &Type, json: &[u8], what: &str) -> Option<String> {
-    let wrong = shape
-        .check(&serde_json::from_slice(&coracle_contract::well_formed(json)).ok()?)
-        .err()?;
+    let wrong = shape.check_output(json).err()?;
     Some(match wrong.path.is_empty() {
         true => format!(
             "{what} is {}, but is declared as {}.",

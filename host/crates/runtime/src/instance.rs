@@ -485,9 +485,8 @@ impl Machine for Instance {
             true => read_returns,
             false => read_returns_before_version5,
         };
-        let returned = self.with_commands(|instance| {
-            instance.call_apply(environment, frame, Some(origin), read)
-        });
+        let returned = self
+            .with_commands(|instance| instance.call_apply(environment, frame, Some(origin), read));
         if let Some((group, origin)) = logged {
             let call = (environment, &origin, frame);
             self.guest.timer_log.log_call(group, call, &returned);

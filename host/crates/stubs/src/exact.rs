@@ -1,4 +1,4 @@
-//! Support for `--exact-types`, which adds sets, non-string map keys and range-dependent integer types.
+//! Decides which map keys and integer ranges a client can represent exactly.
 
 use coracle_contract::Type;
 use serde_json::Number;

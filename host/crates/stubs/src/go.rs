@@ -1,12 +1,12 @@
 //! Generates Go clients, formatted as gofmt would format them.
 
 mod native;
-pub(crate) mod nulls;
+mod nulls;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-use crate::model::{Field, Method, Model, Record, Shape};
+use crate::model::{Field, Method, Model, Record, Shape, Topic};
 use crate::names::{Scope, pascal, snake};
 use crate::text::{joined, one_line, quoted};
 
@@ -15,8 +15,10 @@ const PACKAGES: &str = "break case chan const continue coracle default defer els
     import init interface map package range return select struct switch type var";
 
 /// The names that every generated file declares. Schema types that resemble `TupleN` are also renamed, with a prefix.
-const TYPES: &str = "Connect Event List Map New Watcher";
+const TYPES: &str = "AnyEvent Connect Event Events JSONMap List Map MapOf New OtherEvent Watcher";
 const TUPLE: &str = "Tuple";
+
+const IMPORTS: &str = "bytes context encoding/base64 encoding/json fmt math slices strings time";
 
 /// Reserved method names: the client's own methods, and those for which `go vet` requires specific signatures.
 const MEMBERS: &str = "Close Watch Format GobDecode GobEncode MarshalJSON MarshalXML ReadByte ReadFrom ReadRune \
@@ -46,13 +48,7 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
         packages.take("main");
     }
     let package = packages.take(&preferred);
-    let native_names = if model.is_native {
-        native::RESERVED
-    } else {
-        ""
-    };
-    let exact = if model.is_exact { "JSONMap" } else { "" };
-    let mut file = Scope::new(&format!("{TYPES} {native_names} {exact}"));
+    let mut file = Scope::new(TYPES);
     let class = file.take(&type_name(model.short_name()));
     let names = file.take_all(model.records.iter().map(|record| type_name(&record.name)));
     let records = model.records.iter().zip(names);
@@ -76,19 +72,7 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
         let form = writer.record_form(&record.fields);
         writer.forms.push(form);
     }
-    let watcher = if model.is_native {
-        "Events"
-    } else {
-        "coracle.Watcher"
-    };
-    let head = include_str!("go/head.txt").replace("$watcher", watcher);
-    let watch = match model.is_native {
-        true => "watchAll(ctx, f.fsm, options)",
-        false => "f.fsm.Watch(ctx, options)",
-    };
-    let head = head
-        .replace("$watch", watch)
-        .replace("$class", &writer.class);
+    let head = include_str!("go/head.txt").replace("$class", &writer.class);
     let mut parts = vec![head.replace("$fsm", &quoted(&model.fsm))];
     for (record, name) in model.records.iter().zip(&writer.records) {
         parts.extend(name.as_ref().map(|name| writer.record(name, record)));
@@ -111,23 +95,23 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
             parts.push(writer.method(method, &name, arguments.as_deref(), true));
         }
     }
-    for (topic, shape) in &model.topics {
-        let name = members.take(&pascal(&format!("watch {topic}")));
-        parts.push(writer.watch(&name, topic, shape));
-    }
-    let topics = joined(model.topics.keys().map(|topic| quoted(topic)), ", ");
-    let target = match model.is_native {
-        true => "&converted{&event.Data, topicForms[topic]}",
-        false => "&event.Data",
-    };
-    parts.push(
-        include_str!("go/tail.txt")
-            .replace("$target", target)
-            .replace("$topics", &topics),
+    let watches = members.take_all(
+        model
+            .topics
+            .keys()
+            .map(|topic| pascal(&format!("watch {topic}"))),
     );
-    if model.is_native {
-        parts.extend(writer.declarations(&mut file));
+    for ((topic, declared), name) in model.topics.iter().zip(&watches) {
+        let by_prefix = members.take(&format!("{name}Prefix"));
+        parts.push(writer.watches([name, &by_prefix], topic, declared));
     }
+    let topics = joined(
+        model.narrowest_first().map(|(topic, _)| quoted(topic)),
+        ", ",
+    );
+    parts.push(include_str!("go/tail.txt").replace("$topics", &topics));
+    parts.push(include_str!("go/replies.txt").replace("$types", &quoted(&model.replies.json())));
+    parts.extend(writer.declarations(&mut file));
     if writer.has_tracked_record() {
         parts.push(include_str!("go/nulls.txt").into());
     }
@@ -159,13 +143,11 @@ fn has_valid_tag_names(record: &Record) -> bool {
 
 impl Writer<'_> {
     fn has_tracked_record(&self) -> bool {
-        self.model.keeps_nulls && self.model.records.iter().any(nulls::is_ambiguous)
+        self.model.records.iter().any(nulls::is_ambiguous)
     }
 
     fn imports(&self) -> String {
-        let mut all = BTreeSet::from(["context", "fmt", "slices", "strings"]);
-        all.extend(native::IMPORTS.into_iter().filter(|_| self.model.is_native));
-        all.extend(self.has_tracked_record().then_some("encoding/json"));
+        let mut all = BTreeSet::from_iter(IMPORTS.split(' '));
         all.extend(self.has_big.get().then_some("math/big"));
         let all = joined(all.into_iter().map(|path| format!("\t\"{path}\"\n")), "");
         format!("import (\n{all}\n\tcoracle \"coracle.dev/client\"\n)\n")
@@ -216,25 +198,28 @@ impl Writer<'_> {
         }
     }
 
-    /// Generates a record's struct. If its field order differs from the machine's, an unkeyed literal could mix up the
-    /// fields, so a blank field forbids such literals. This is done only with exact types, because existing programs
-    /// may contain them.
+    /// Generates a record's struct. A blank field forbids unkeyed literals, which could mix up the fields.
     fn record(&self, name: &str, record: &Record) -> String {
-        let mut structure = match self.model.keeps_nulls && nulls::is_ambiguous(record) {
+        let structure = match nulls::is_ambiguous(record) {
             true => {
                 let structure = self.structure(name, &record.fields, nulls::METHODS);
                 nulls::tracked(&structure, name, record)
             }
             false => self.structure(name, &record.fields, ""),
         };
-        if self.model.is_exact && record.first_moved.is_some() {
-            structure = structure.replacen('\n', "\n\t_ struct{}\n\n", 1);
-        }
-        match record.first_moved {
-            Some(_) => format!(
-                "// {name} has its fields in a different order than the machine. Use keyed literals.\n{structure}"
-            ),
-            None => structure,
+        structure.replacen('\n', "\n\t_ struct{}\n\n", 1)
+    }
+
+    /// Wraps the pointer `target`, so that decoding checks and converts the JSON.
+    fn target(&self, target: &str, shape: &Shape, check: Option<usize>) -> String {
+        let form = self.form(shape);
+        let target = form.map_or_else(
+            || target.into(),
+            |form| format!("&converted{{{target}, {form}}}"),
+        );
+        match check {
+            Some(at) => format!("&checkedReply{{{target}, replyTypes[{at}]}}"),
+            None => target,
         }
     }
 
@@ -291,11 +276,7 @@ impl Writer<'_> {
             || sent.into(),
             |form| format!("converted{{{sent}, {form}}}"),
         );
-        let form = self.form(&method.result);
-        let target = form.map_or_else(
-            || "&result".into(),
-            |form| format!("&converted{{&result, {form}}}"),
-        );
+        let target = self.target("&result", &method.result, method.check);
         let call = |result: &str| format!("f.fsm.{call}(ctx, {wire}, {sent}, {result}, opts...)");
         let doc = match with_index {
             true => format!(
@@ -327,15 +308,25 @@ impl Writer<'_> {
         )
     }
 
-    fn watch(&self, name: &str, topic: &str, shape: &Shape) -> String {
-        let (topic, data) = (quoted(topic), self.annotation(shape, false));
-        format!(
-            "// {name} streams the events whose topics start with {} + rest. It sets from.Topics.\n\
-             func (f *{}) {name}(ctx context.Context, rest string, from coracle.WatchOptions) (*Watcher[{data}], error) {{\n\
-             \treturn watch[{data}](ctx, f.fsm, {topic}, rest, from)\n}}\n",
-            one_line(&topic),
-            self.class,
-        )
+    /// Generates the two watch methods of a topic: for one topic, and for a prefix.
+    fn watches(&self, [name, by_prefix]: [&str; 2], topic: &str, declared: &Topic) -> String {
+        let (topic, data) = (quoted(topic), self.annotation(&declared.shape, false));
+        let (shown, class) = (one_line(&topic), &self.class);
+        let method = |name: &str, doc: &str, selected: &str| {
+            format!(
+                "// {name} streams the events {doc} {shown} + rest. It sets from.Topics and from.Prefixes.\n\
+                 func (f *{class}) {name}(ctx context.Context, rest string, from coracle.WatchOptions) (*Watcher[{data}], error) {{\n\
+                 \t{selected} = []string{{{topic} + rest}}, nil\n\
+                 \treturn watch[{data}](ctx, f.fsm, {topic}, from)\n}}\n"
+            )
+        };
+        method(name, "on the topic", "from.Topics, from.Prefixes")
+            + "\n"
+            + &method(
+                by_prefix,
+                "whose topics start with",
+                "from.Prefixes, from.Topics",
+            )
     }
 }
 

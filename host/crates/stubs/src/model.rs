@@ -9,21 +9,11 @@ use crate::exact::fits_float;
 use crate::floats::Floats;
 use crate::names::pascal;
 use crate::native::{Enum, Format};
+use crate::replies::Replies;
 use crate::text::{joined, one_line};
 
 /// Types nested deeper than this become "any", to stay within the limits of parsers and type checkers.
-const MAX_DEPTH: usize = 16;
-
-/// How closely a client follows the machine's types. Programs rely on the types of each level, so those never change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Types {
-    /// Plain JSON.
-    Plain,
-    /// The types of `--native-types`.
-    Native,
-    /// The types of `--exact-types`.
-    Exact,
-}
+pub(crate) const MAX_DEPTH: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Shape {
@@ -32,7 +22,6 @@ pub(crate) enum Shape {
     Boolean,
     Integer {
         unsigned: bool,
-        /// Set only with exact types, because records that differ in this are not merged.
         fits_float: bool,
     },
     Number,
@@ -47,8 +36,7 @@ pub(crate) enum Shape {
     List(Box<Self>),
     Set(Box<Self>),
     Map(Box<Self>),
-    /// A map whose keys are a string enum, or have a [format that is valid as a key](Format::is_key). Exact types allow
-    /// [more key shapes](Self::is_key).
+    /// A map whose keys are not plain strings, and have a [shape that is valid as a key](Self::is_key).
     Keyed(Box<Self>, Box<Self>),
     Tuple(Vec<Self>),
     /// An index into [`Model::records`].
@@ -69,10 +57,8 @@ pub(crate) struct Field {
 pub(crate) struct Record {
     /// The preferred identifier, which is not necessarily unique.
     pub(crate) name: String,
-    /// The required fields first, and each group in alphabetical order. Existing programs rely on these positions.
+    /// The required fields first, and each group in alphabetical order.
     pub(crate) fields: Vec<Field>,
-    /// The position of the first field that the machine declares at another position.
-    pub(crate) first_moved: Option<usize>,
     formats: BTreeSet<Format>,
 }
 
@@ -86,19 +72,23 @@ pub(crate) struct Method {
     pub(crate) params: Option<Vec<Field>>,
     pub(crate) floats: Floats,
     pub(crate) result: Shape,
+    /// The index of the result's type in [`Model::replies`].
+    pub(crate) check: Option<usize>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Topic {
+    pub(crate) shape: Shape,
+    /// The index of the data's type in [`Model::replies`].
+    pub(crate) check: Option<usize>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     pub(crate) fsm: String,
-    /// Whether native types are enabled. Otherwise, no shape is `Enum`, `Native` or `Keyed`.
-    pub(crate) is_native: bool,
-    /// Whether exact types are enabled. Implies `is_native`.
-    pub(crate) is_exact: bool,
-    /// Whether a Go record remembers the nullable fields that it has received.
-    pub(crate) keeps_nulls: bool,
     pub(crate) methods: Vec<Method>,
-    pub(crate) topics: BTreeMap<String, Shape>,
+    pub(crate) topics: BTreeMap<String, Topic>,
+    pub(crate) replies: Replies,
     /// The records in dependency order: each follows the records that it uses.
     pub(crate) records: Vec<Record>,
     pub(crate) enums: Vec<Enum>,
@@ -185,11 +175,9 @@ impl Shape {
 }
 
 impl Model {
-    pub(crate) fn new(fsm: &str, schema: &Schema, types: Types) -> Self {
+    pub(crate) fn new(fsm: &str, schema: &Schema) -> Self {
         let mut model = Self {
             fsm: fsm.to_owned(),
-            is_native: types != Types::Plain,
-            is_exact: types == Types::Exact,
             ..Self::default()
         };
         for method in schema.public() {
@@ -203,6 +191,7 @@ impl Model {
                 all.iter().map(field).collect()
             });
             let result = model.shape(&method.result, &format!("{name} result"), 0);
+            let check = model.replies.add(&method.result);
             model.methods.push(Method {
                 name: name.clone(),
                 is_query: method.kind == MethodKind::Query,
@@ -210,11 +199,14 @@ impl Model {
                 params,
                 floats: Floats::of(method.params.as_deref().unwrap_or_default()),
                 result,
+                check,
             });
         }
         for event in &schema.events {
             let shape = model.shape(&event.shape, &format!("{} data", event.topic), 0);
-            model.topics.entry(event.topic.clone()).or_insert(shape);
+            let check = model.replies.add(&event.shape);
+            let topic = Topic { shape, check };
+            model.topics.entry(event.topic.clone()).or_insert(topic);
         }
         model
     }
@@ -228,25 +220,11 @@ impl Model {
     pub(crate) fn origin(&self, language: &str) -> String {
         let mut fsm = self.fsm.clone();
         fsm.retain(|character| character.is_ascii_alphanumeric() || "/_-".contains(character));
-        let flag = if self.is_exact {
-            " --exact-types"
-        } else if self.is_native {
-            " --native-types"
-        } else {
-            ""
-        };
-        let nulls = if self.keeps_nulls {
-            " --keep-nulls"
-        } else {
-            ""
-        };
-        format!(
-            "Code generated by `coracle client {fsm} --lang {language}{flag}{nulls}`. DO NOT EDIT."
-        )
+        format!("Code generated by `coracle client {fsm} --lang {language}`. DO NOT EDIT.")
     }
 
     /// Returns the declared topics with each topic before its prefixes, so the first match is the most specific.
-    pub(crate) fn narrowest_first(&self) -> impl Iterator<Item = (&String, &Shape)> {
+    pub(crate) fn narrowest_first(&self) -> impl Iterator<Item = (&String, &Topic)> {
         self.topics.iter().rev()
     }
 
@@ -288,10 +266,8 @@ impl Model {
     pub(crate) fn formats(&self, shape: &Shape) -> BTreeSet<Format> {
         match shape {
             Shape::Native(format) => [*format].into(),
-            Shape::Keyed(key, value) if self.is_exact => &self.formats(key) | &self.formats(value),
-            Shape::List(inner) | Shape::Set(inner) | Shape::Map(inner) | Shape::Keyed(_, inner) => {
-                self.formats(inner)
-            }
+            Shape::Keyed(key, value) => &self.formats(key) | &self.formats(value),
+            Shape::List(inner) | Shape::Set(inner) | Shape::Map(inner) => self.formats(inner),
             Shape::Tuple(each) | Shape::Union(each) => {
                 each.iter().flat_map(|part| self.formats(part)).collect()
             }
@@ -339,8 +315,8 @@ impl Model {
 
     /// Converts a schema type to a shape. `place` describes where it is used, to name a record or enum without a title.
     fn shape(&mut self, schema_type: &Type, place: &str, depth: usize) -> Shape {
-        let is_set = self.is_exact && schema_type.is_set == Some(true);
-        let has_format = self.is_native && schema_type.any_of.is_empty() && !is_set;
+        let is_set = schema_type.is_set == Some(true);
+        let has_format = schema_type.any_of.is_empty() && !is_set;
         if let Some(format) = Format::of(schema_type).filter(|_| has_format) {
             return Shape::Native(format);
         }
@@ -357,7 +333,7 @@ impl Model {
             Some(Primitive::Integer) => Shape::Integer {
                 unsigned: schema_type.minimum.as_ref().is_some_and(Number::is_u64)
                     && !schema_type.maximum.as_ref().is_some_and(Number::is_i64),
-                fits_float: self.is_exact && fits_float(schema_type),
+                fits_float: fits_float(schema_type),
             },
             Some(Primitive::Number) => Shape::Number,
             Some(Primitive::String) => Shape::Text,
@@ -394,8 +370,7 @@ impl Model {
     fn choice(&mut self, schema_type: &Type, place: &str) -> Shape {
         let plain = Shape::choice(&schema_type.values);
         let name = pascal(schema_type.title.as_deref().unwrap_or(place));
-        let Some(definition) = Enum::of(schema_type, name, &plain).filter(|_| self.is_native)
-        else {
+        let Some(definition) = Enum::of(schema_type, name, &plain) else {
             return plain;
         };
         let place = self.enum_indexes.entry((schema_type.title.clone(), plain));
@@ -407,20 +382,9 @@ impl Model {
 
     /// Returns the shape of a map's keys, or `None` if they are treated as plain strings.
     fn key(&mut self, map: &Type, place: &str, depth: usize) -> Option<Shape> {
-        if self.is_exact {
-            let key = map.keys.as_ref().or(map.property_names.as_ref())?;
-            let key = self.shape(key, &format!("{place} key"), depth + 1);
-            return (key.is_key() && key != Shape::Text).then_some(key);
-        }
-        let key = map.property_names.as_deref().filter(|_| self.is_native)?;
-        match Format::of(key) {
-            Some(format) => format.is_key().then_some(Shape::Native(format)),
-            None if key.values.iter().all(Value::is_string) => {
-                Some(self.choice(key, &format!("{place} key")))
-                    .filter(|shape| matches!(shape, Shape::Enum(_)))
-            }
-            None => None,
-        }
+        let key = map.keys.as_ref().or(map.property_names.as_ref())?;
+        let key = self.shape(key, &format!("{place} key"), depth + 1);
+        (key.is_key() && key != Shape::Text).then_some(key)
     }
 
     fn record(&mut self, schema_type: &Type, place: &str, depth: usize) -> Shape {
@@ -437,8 +401,6 @@ impl Model {
             .iter()
             .flat_map(|field| self.formats(&field.shape))
             .collect();
-        let mut pairs = fields.iter().zip(schema_type.declared_order());
-        let first_moved = pairs.position(|(field, declared)| field.name != declared);
         let place = self
             .record_indexes
             .entry((schema_type.title.clone(), fields.clone()));
@@ -446,14 +408,10 @@ impl Model {
             self.records.push(Record {
                 name,
                 fields,
-                first_moved,
                 formats,
             });
             self.records.len() - 1
         });
-        // Declarations that differ only in their order share one record.
-        let record = &mut self.records[at];
-        record.first_moved = record.first_moved.into_iter().chain(first_moved).min();
         Shape::Record(at)
     }
 }

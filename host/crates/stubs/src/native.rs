@@ -69,14 +69,6 @@ impl Format {
         })
     }
 
-    /// Returns whether both Python and Go support the format as a map key.
-    pub(crate) fn is_key(self) -> bool {
-        matches!(
-            self,
-            Self::Time(_) | Self::Date | Self::Decimal | Self::Uuid
-        )
-    }
-
     /// Returns the shape to use in the union `all`: the plain JSON type if the format is ambiguous there, or else the
     /// native type.
     pub(crate) fn shape_in_union(self, all: &[Shape]) -> Shape {

@@ -12,16 +12,14 @@ use crate::text::{joined, quoted};
 /// Python keywords and the names that the generated file uses. Its other names start with `_`, so they cannot collide.
 const RESERVED: &str = "False None True and as assert async await break class continue def del elif else except \
     finally for from global if import in is lambda nonlocal not or pass raise return try while with yield self \
-    Any AsyncWatch Callable EllipsisType Event Generic Literal NamedTuple Result TypeVar Watch \
+    Any AnyEvent ArithmeticError AsyncEvents AsyncWatch Callable EllipsisType Event Events Generic Literal LookupError \
+    NamedTuple OSError OtherEvent Result TypeError TypeVar ValueError Watch \
     builtins coracle_client dataclass object tuple";
 
 /// The built-in types that a method, field or parameter may shadow.
 const BUILTINS: [&str; 8] = [
     "bool", "bytes", "dict", "float", "int", "list", "set", "str",
 ];
-
-/// Makes the following fields keyword-only for type checkers, while existing positional calls keep working.
-const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclasses.KW_ONLY\n";
 
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
@@ -82,13 +80,7 @@ const CALL_STYLES: [CallStyle; 2] = [
 ];
 
 pub(crate) fn write(model: &Model) -> String {
-    let native_names = if model.is_native {
-        native::RESERVED
-    } else {
-        ""
-    };
-    let exact = if model.is_exact { "TypeError" } else { "" };
-    let mut file = Scope::new(&format!("{RESERVED} {native_names} {exact}"));
+    let mut file = Scope::new(RESERVED);
     let class = pascal(model.short_name());
     let classes = CALL_STYLES.map(|style| file.take(&format!("{}{class}", style.prefix)));
     let fields = model.records.iter().flat_map(|record| &record.fields);
@@ -108,30 +100,18 @@ pub(crate) fn write(model: &Model) -> String {
             .collect(),
         shadowed: members.map(|name| snake(name)).collect(),
     };
-    let topics = joined(model.topics.keys().map(|topic| quoted(topic)), ", ");
-    let (imports, conversions) = match model.is_native {
-        true => (
-            native::IMPORTS,
-            writer.events(&mut file) + "\n\n" + include_str!("python/native.txt"),
-        ),
-        false => ("", include_str!("python/plain.txt").to_owned()),
-    };
-    let mut imports = imports.to_owned();
-    if model.is_exact {
-        imports += "from json import loads as _loads\n";
-    }
+    let topics = joined(
+        model.narrowest_first().map(|(topic, _)| quoted(topic)),
+        ", ",
+    );
+    let events = writer.events(&mut file);
     let mut parts = vec![format!(
-        "# {}\n{}\n_TOPICS: list[str] = [{topics}]\n",
+        "# {}\n{}\n# Each topic comes before the topics that cover it.\n_TOPICS: list[str] = [{topics}]\n\
+         _TYPES: list[Any] = _loads({})\n",
         model.origin("python"),
-        include_str!("python/head.txt").replace("$imports", &imports),
+        include_str!("python/head.txt"),
+        quoted(&model.replies.json()),
     )];
-    if model
-        .records
-        .iter()
-        .any(|record| record.first_moved.is_some())
-    {
-        parts.push(include_str!("python/order.txt").to_owned());
-    }
     let mut fields = model.records.iter().flat_map(|record| &record.fields);
     if fields.any(is_optional_and_nullable) {
         parts.push(include_str!("python/nulls.txt").to_owned());
@@ -141,10 +121,13 @@ pub(crate) fn write(model: &Model) -> String {
     parts.extend(records.map(|(record, name)| writer.record(record, name, &file)));
     let classes = classes.iter().zip(&CALL_STYLES);
     parts.extend(classes.map(|(name, style)| writer.class(name, style, &file)));
-    parts.extend([include_str!("python/tail.txt").to_owned(), conversions]);
-    if model.is_exact {
-        parts.push(include_str!("python/exact.txt").to_owned());
-    }
+    parts.extend([include_str!("python/tail.txt").to_owned(), events]);
+    let helpers = [
+        include_str!("python/native.txt"),
+        include_str!("python/exact.txt"),
+        include_str!("python/replies.txt"),
+    ];
+    parts.extend(helpers.map(str::to_owned));
     parts.join("\n\n")
 }
 
@@ -208,16 +191,8 @@ impl Writer<'_> {
         match shape {
             Shape::Enum(at) => Some(format!("_member({})", self.enums[*at].as_ref()?)),
             Shape::Native(format) => native::strict_reader(*format),
-            Shape::Number if self.model.is_native => Some("_float".into()),
-            Shape::Number => Some("_large_float".into()),
-            Shape::Keyed(key, value) if self.model.is_exact => {
-                Some(self.exact_map_reader(key, value))
-            }
-            Shape::Keyed(key, value) => Some(format!(
-                "_keyed({}, {})",
-                self.reader_or_identity(key),
-                self.reader_or_identity(value)
-            )),
+            Shape::Number => Some("_float".into()),
+            Shape::Keyed(key, value) => Some(self.map_reader(key, value)),
             Shape::Set(item) if self.is_hashable(item) => {
                 Some(format!("_set({})", self.reader_or_identity(item)))
             }
@@ -284,6 +259,14 @@ impl Writer<'_> {
         }
     }
 
+    /// Like [`read`](Self::read) for a whole result or event, which is first checked against its type.
+    fn read_reply(&self, shape: &Shape, check: Option<usize>, value: &str) -> String {
+        match check {
+            Some(at) => self.read(shape, &format!("_checked({at}, {value})")),
+            None => self.read(shape, value),
+        }
+    }
+
     /// Returns the declaration of a parameter or field, and the dictionary entry that sends it. `...` marks an omitted
     /// value.
     fn declared(&self, field: &Field, name: &str, owner: &str) -> (String, String) {
@@ -308,10 +291,7 @@ impl Writer<'_> {
         let preferred_names = record.fields.iter().map(|field| snake(&field.name));
         let names = file.inner("mro staticmethod").take_all(preferred_names);
         let (mut fields, mut read, mut sent) = (String::new(), Vec::new(), Vec::new());
-        for (at, (field, name)) in record.fields.iter().zip(&names).enumerate() {
-            if record.first_moved == Some(at) {
-                fields += KEYWORD_ONLY;
-            }
+        for (field, name) in record.fields.iter().zip(&names) {
             let (declared, value) = self.declared(field, name, "self.");
             fields += &format!("    {declared}\n");
             sent.push(value);
@@ -327,19 +307,14 @@ impl Writer<'_> {
                 false => format!("{name}={value}"),
             });
         }
-        let mut decorator = match record.first_moved {
-            Some(at) => format!("@_warn_if_positional({at})\n"),
-            None => String::new(),
-        };
-        let mut base = "";
+        let (mut decorator, mut base) = ("", "");
         let mut read = format!("{class}({})", read.join(", "));
         if let Some(nullable) = nullable_fields(record, &names) {
-            decorator += "@_tracks_omitted\n";
-            base = "(_Tracked)";
+            (decorator, base) = ("@_tracks_omitted\n", "(_Tracked)");
             read = format!("_received({read}, data, {nullable})");
         }
         format!(
-            "{decorator}@dataclass(frozen=True)\nclass {class}{base}:\n{fields}\n    \
+            "{decorator}@dataclass(frozen=True, kw_only=True)\nclass {class}{base}:\n{fields}\n    \
              @staticmethod\n    def _read(data: Any) -> {class}:\n        return {read}\n\n    \
              def _json(self) -> Any:\n        return _json({{{}}})\n",
             sent.join(", "),
@@ -350,16 +325,7 @@ impl Writer<'_> {
         let mut members = file.inner("close watch");
         let methods = &self.model.methods;
         let names = members.take_all(methods.iter().map(|method| snake(&method.name)));
-        let (events, make) = match self.model.is_native {
-            true => ("Events", "_typed"),
-            false => ("Watch[Any]", "None, _same"),
-        };
-        let class_text = style
-            .class
-            .replace("$events", events)
-            .replace("$make", make);
-        let class_text = class_text.replace("$watch", events.trim_end_matches("[Any]"));
-        let class_text = class_text.replace("$str", &self.builtin("str"));
+        let class_text = style.class.replace("$str", &self.builtin("str"));
         let class_text = class_text.replace("$int", &self.builtin("int"));
         let class_text = class_text.replace("$float", &self.builtin("float"));
         let class_text = class_text.replace("$class", class);
@@ -372,17 +338,25 @@ impl Writer<'_> {
             }
         }
         let [text, int, float] = ["str", "int", "float"].map(|name| self.builtin(name));
-        for (topic, shape) in &self.model.topics {
-            let name = members.take(&snake(&format!("watch {topic}")));
+        let topics = &self.model.topics;
+        let names = members.take_all(topics.keys().map(|topic| snake(&format!("watch {topic}"))));
+        for ((topic, declared), name) in topics.iter().zip(names) {
             let (topic, watch) = (quoted(topic), format!("{}Watch", style.prefix));
-            parts.push(format!(
-                "    def {name}(self, rest: {text} = \"\", *, after: {text} | None = None, \
-                 index: {int} | None = None, patience: {float} = _NO_LIMIT) -> {watch}[{}]:\n{}        \
-                 return {watch}(self._fsm.watch({topic} + rest, after=after, index=index, patience=patience), {topic}, {})\n",
-                self.annotation(shape),
-                docstring(&format!("Streams the events whose topics start with {topic} + `rest`.")),
-                self.reader_or_identity(shape),
-            ));
+            let data = self.annotation(&declared.shape);
+            let read = self.read_reply(&declared.shape, declared.check, "_data");
+            let by_prefix = members.take(&format!("{name}_prefix"));
+            for (name, doc, keyword) in [
+                (name, "on the topic", ""),
+                (by_prefix, "whose topics start with", "prefix="),
+            ] {
+                parts.push(format!(
+                    "    def {name}(self, rest: {text} = \"\", *, after: {text} | None = None, \
+                     index: {int} | None = None, patience: {float} = _NO_LIMIT) -> {watch}[{data}]:\n{}        \
+                     _events = self._fsm.watch({keyword}{topic} + rest, after=after, index=index, patience=patience)\n        \
+                     return {watch}(_events, {topic}, lambda _data: {read})\n",
+                    docstring(&format!("Streams the events {doc} {topic} + `rest`.")),
+                ));
+            }
         }
         parts.join("\n")
     }
@@ -449,7 +423,7 @@ impl Writer<'_> {
         let call = format!("({}, _json({arguments}), {options})", quoted(&method.name));
         let result = self.annotation(&method.result);
         let (result, doc, body) = if with_index {
-            let value = self.read(&method.result, "_at.value");
+            let value = self.read_reply(&method.result, method.check, "_at.value");
             (
                 format!("Result[{result}]"),
                 "Runs the query and also returns the log index from which a watch can continue.",
@@ -458,7 +432,8 @@ impl Writer<'_> {
                 ),
             )
         } else {
-            let value = self.read(&method.result, &format!("{wait}self._fsm.{kind}{call}"));
+            let call = format!("{wait}self._fsm.{kind}{call}");
+            let value = self.read_reply(&method.result, method.check, &call);
             let body = match method.result {
                 Shape::Null => value,
                 _ => format!("_result: {result} = {value}\n        return _result"),

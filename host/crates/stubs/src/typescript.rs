@@ -10,8 +10,9 @@ use crate::names::{Scope, camel, pascal};
 use crate::text::{joined, script_quoted as quoted};
 
 /// The type names that the generated file uses, or that are not valid class names.
-const TYPES: &str = "AsyncGenerator AsyncIterable Event NonNullable Object Omit Parameters Promise Symbol \
-    CommandOptions QueryOptions WatchOptions";
+const TYPES: &str = "AnyEvent Array AsyncGenerator AsyncIterable BigInt CommandOptions Date Event Extract JSON Map Math \
+    Milliseconds NonNullable Number Object Omit Parameters Promise PromiseLike QueryOptions Set String Symbol \
+    Uint8Array WatchOptions";
 
 /// Reserved method names: the client's own methods, and those that JavaScript calls implicitly.
 const MEMBERS: &str = "close constructor hasOwnProperty isPrototypeOf propertyIsEnumerable then toJSON \
@@ -25,13 +26,7 @@ struct Writer<'a> {
 }
 
 pub(crate) fn write(model: &Model) -> String {
-    let more = if model.is_native {
-        native::RESERVED
-    } else {
-        ""
-    };
-    let exact = if model.is_exact { "Set" } else { "" };
-    let mut file = Scope::new(&format!("{TYPES} {more} {exact}"));
+    let mut file = Scope::new(TYPES);
     let class = file.take(&pascal(model.short_name()));
     let writer = Writer {
         model,
@@ -56,17 +51,14 @@ pub(crate) fn write(model: &Model) -> String {
     if model.methods.iter().any(|method| !method.floats.is_empty()) {
         parts.push(include_str!("typescript/floats.txt").into());
     }
-    let own = include_str!("typescript/class.txt");
-    let own = if model.is_native {
-        parts.extend(writer.declarations());
-        native::class(own)
-    } else {
-        let own = own.replace(
-            "$watch",
-            "watch(options?: WatchOptions): AsyncGenerator<Event<unknown>>",
+    if !model.replies.is_empty() {
+        parts.push(
+            include_str!("typescript/replies.txt")
+                .replace("$types", &quoted(&model.replies.json())),
         );
-        own.replace("$event", "event")
-    };
+    }
+    parts.extend(writer.declarations());
+    let own = include_str!("typescript/class.txt");
     parts.push(
         own.replace("$class", &class)
             .replace("$fsm", &quoted(&model.fsm)),
@@ -79,18 +71,25 @@ pub(crate) fn write(model: &Model) -> String {
             parts.push(writer.method(method, &members.take(&format!("{name}At")), true));
         }
     }
-    for (topic, shape) in &model.topics {
-        let name = members.take(&camel(&format!("watch {topic}")));
-        let (topic, data) = (quoted(topic), writer.annotation(shape));
-        parts.push(format!(
-            "{}  {name}(rest = \"\", options?: Omit<WatchOptions, \"topics\">): AsyncGenerator<Event<{data}>> & _Start {{\n    \
-             return this.#watch({topic}, rest, options);\n  }}\n",
-            comment(&format!("Streams the events whose topics start with {topic} + `rest`.")),
-        ));
-    }
-    if !model.topics.is_empty() {
-        let topics = joined(model.topics.keys().map(|topic| quoted(topic)), ", ");
-        parts.push(include_str!("typescript/watch.txt").replace("$topics", &topics));
+    let names = members.take_all(
+        model
+            .topics
+            .keys()
+            .map(|topic| camel(&format!("watch {topic}"))),
+    );
+    for ((topic, declared), name) in model.topics.iter().zip(names) {
+        let (topic, data) = (quoted(topic), writer.annotation(&declared.shape));
+        let by_prefix = members.take(&format!("{name}Prefix"));
+        for (name, doc, [given, other]) in [
+            (name, "on the topic", ["topics", "prefixes"]),
+            (by_prefix, "whose topics start with", ["prefixes", "topics"]),
+        ] {
+            parts.push(format!(
+                "{}  {name}(rest = \"\", options?: _Position): _StartingWatch<Event<{data}>> {{\n    \
+                 return this.#events({{ ...options, {given}: [{topic} + rest], {other}: [] }}, {topic});\n  }}\n",
+                comment(&format!("Streams the events {doc} {topic} + `rest`.")),
+            ));
+        }
     }
     parts.join("\n") + "}\n"
 }
@@ -131,6 +130,15 @@ impl Writer<'_> {
                 "unknown".into()
             }
             Shape::Union(each) => all(each, " | "),
+        }
+    }
+
+    /// Returns the expression that checks the result or event `value` against its type, and converts it.
+    fn read_reply(&self, shape: &Shape, check: Option<usize>, value: &str) -> String {
+        let value = check.map_or_else(|| value.into(), |at| format!("_checked({at}, {value})"));
+        match self.form(shape) {
+            Some(form) => format!("{form}.read({value})"),
+            None => value,
         }
     }
 
@@ -189,16 +197,20 @@ impl Writer<'_> {
             ),
             false => (kind, value, format!("The {kind} {wire}. {}", method.doc)),
         };
-        let call = format!("(await this.#fsm()).{call}({wire}, {arguments}, options)");
-        let value = match self.form(&method.result) {
-            Some(form) if with_index => {
-                format!("_as.record([\"value\", {form}]).read(await {call})")
-            }
-            Some(form) => format!("{form}.read(await {call})"),
-            None => call,
+        let call = format!("await this.#fsm().{call}({wire}, {arguments}, options)");
+        let body = match with_index {
+            true => format!(
+                "const {{ value, index }}: {{ value: any; index: number }} = {call};\n    \
+                 return {{ value: {}, index }};",
+                self.read_reply(&method.result, method.check, "value"),
+            ),
+            false => format!(
+                "return {};",
+                self.read_reply(&method.result, method.check, &call)
+            ),
         };
         format!(
-            "{}  async {name}({declared}options?: {options}): Promise<{result}> {{\n    return {value};\n  }}\n",
+            "{}  async {name}({declared}options?: {options}): Promise<{result}> {{\n    {body}\n  }}\n",
             comment(&doc),
         )
     }

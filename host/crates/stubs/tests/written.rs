@@ -29,7 +29,7 @@ fn python_has_dataclasses_and_two_classes() {
             "class Shop:",
             "class AsyncShop:",
             r#"= "acme/shop")"#,
-            "class Line(_Tracked):\n    count: builtins.int\n",
+            "@dataclass(frozen=True, kw_only=True)\nclass Line(_Tracked):\n    count: builtins.int\n",
             "def order(self, lines: builtins.list[Line], *, seconds: builtins.float | None = None, ",
             "def watch_(self, wait_2: builtins.str, wait_: builtins.str, class_: builtins.str, type: ",
             r#"{"wait": wait_2, "wait_": wait_, "class": class_, "#,
@@ -50,7 +50,7 @@ fn typescript_has_interfaces_and_is_no_promise() {
             "async findShapeAt(",
             "async then_(",
             "async constructor_(",
-            "AsyncGenerator<Event<Line>> & _Start",
+            "_StartingWatch<Event<Line>>",
         ],
     );
 }
@@ -136,55 +136,41 @@ fn described(params: &Value, result: &Value) -> Schema {
 }
 
 #[test]
-fn a_format_changes_a_type_only_on_request() {
-    let plain = json!({"type": "object", "additionalProperties": {"type": "string"}});
-    let mut noted = plain.clone();
-    noted["additionalProperties"]["format"] = "date-time".into();
+fn a_format_selects_the_type_of_a_key_or_value() {
+    let mut noted = json!({"type": "object", "additionalProperties": {"type": "string", "format": "date-time"}});
     noted["propertyNames"] = json!({"type": "string", "format": "uuid"});
-    let [plain, noted] = [plain, noted].map(|shape| described(&json!([]), &shape));
-    assert_eq!(all("shop", &plain), all("shop", &noted));
+    let noted = described(&json!([]), &noted);
     has(
-        &coracle_stubs::native_python("shop", &noted),
+        &coracle_stubs::python("shop", &noted),
         &["-> dict[_uuid.UUID, _datetime.datetime]:"],
     );
     has(
-        &coracle_stubs::native_typescript("shop", &noted),
+        &coracle_stubs::typescript("shop", &noted),
         &["Promise<{ [key: string]: Date }>"],
     );
     has(
-        &coracle_stubs::native_go("shop", &noted, None),
+        &coracle_stubs::go("shop", &noted, None),
         &["(result map[coracle.UUID]time.Time, "],
     );
 }
 
 #[test]
-fn sets_and_keys_change_only_exact_types() {
+fn sets_keys_and_the_ranges_of_integers_are_kept() {
     let small = json!({"type": "integer", "minimum": 0, "maximum": 255});
-    let list = json!({"type": "array", "items": small, "format": "octets"});
-    let plain = json!({"type": "object", "additionalProperties": list});
-    let mut noted = plain.clone();
-    noted["additionalProperties"]["x-set"] = true.into();
-    noted["x-keys"] = json!({"type": "integer"});
-    let [plain, noted] = [plain, noted].map(|result| described(&json!([]), &result));
-    let native = |schema| {
-        [
-            coracle_stubs::native_python("shop", schema),
-            coracle_stubs::native_typescript("shop", schema),
-            coracle_stubs::native_go("shop", schema, None),
-        ]
-    };
-    assert_eq!(all("shop", &plain), all("shop", &noted));
-    assert_eq!(native(&plain), native(&noted));
+    let set = json!({"type": "array", "items": small, "format": "octets", "x-set": true});
+    let noted =
+        json!({"type": "object", "additionalProperties": set, "x-keys": {"type": "integer"}});
+    let noted = described(&json!([]), &noted);
     has(
-        &coracle_stubs::exact_python("shop", &noted),
+        &coracle_stubs::python("shop", &noted),
         &["-> dict[int, set[int]]:"],
     );
     has(
-        &coracle_stubs::exact_typescript("shop", &noted),
+        &coracle_stubs::typescript("shop", &noted),
         &["Promise<Map<number | bigint, Set<number>>>"],
     );
     has(
-        &coracle_stubs::exact_go("shop", &noted, None),
+        &coracle_stubs::go("shop", &noted, None),
         &["(result map[int64][]int64, "],
     );
 }
@@ -206,7 +192,7 @@ fn a_note_of_another_form_is_passed_over() {
     let odd =
         json!({"type": "string", "format": 7, "x-fraction-digits": "all", "propertyNames": true});
     has(
-        &coracle_stubs::native_python("shop", &described(&json!([]), &odd)),
+        &coracle_stubs::python("shop", &described(&json!([]), &odd)),
         &["-> str:"],
     );
 }

@@ -24,7 +24,7 @@ type step struct {
 	PatienceMs                            time.Duration `json:"patience_ms"`
 	Verb, Token, CA, Context              string
 	Fsm, Method, Consistency, Text, After string
-	Endpoints, Topics                     []string
+	Endpoints, Topics, Prefixes           []string
 	Args                                  json.RawMessage
 	Index                                 *uint64
 	TimeoutMs                             time.Duration `json:"timeout_ms"`
@@ -102,7 +102,8 @@ func carryOut(ctx context.Context, s step) (_ answer, err error) {
 			watcher.Close()
 		}
 		watcher, err = fsm.Watch(ctx, coracle.WatchOptions{
-			Topics: s.Topics, After: s.After, Index: s.Index, Patience: s.PatienceMs * time.Millisecond,
+			Topics: s.Topics, Prefixes: s.Prefixes, After: s.After, Index: s.Index,
+			Patience: s.PatienceMs * time.Millisecond,
 		})
 		return answer{}, err
 	}

@@ -25,6 +25,35 @@ fn seeds<const N: usize>(texts: [&str; N]) -> [Vec<u8>; N] {
 }
 
 #[test]
+fn outputs() {
+    let schema = Schema::decode(SCHEMA.as_bytes()).expect("a schema");
+    let method = &schema.methods[0];
+    let types = Vec::from_iter(method.params.iter().flatten().map(|param| &param.shape));
+    let values = seeds([
+        r#"[1,"a"]"#,
+        r#" {"a" : null,"b":[{"\u0061\"":-1.5e3}]} "#,
+        "7",
+    ]);
+    fuzz!(10_000, 200, |tape: &[u8]| {
+        let json = input(&mut Tape::new(tape), &values);
+        for shape in &types {
+            let checked = within(SLACK + 256 * json.len(), || shape.check_output(&json));
+            // The check of arguments must agree, except on floats, which its parser may round differently.
+            if let (Ok(()), Ok(value)) = (&checked, serde_json::from_slice::<Value>(&json))
+                && !value.to_string().contains('.')
+            {
+                assert_eq!(shape.check(&value), Ok(()));
+            }
+            let said = checked.err().map(|error| error.to_string());
+            assert!(
+                !said.unwrap_or_default().contains(char::is_control),
+                "it stays text"
+            );
+        }
+    });
+}
+
+#[test]
 fn schemas() {
     let schemas = seeds([SCHEMA, r#"{"methods":[]}"#]);
     let arguments = seeds([r#"{"n":1}"#, r#"{"n":[1,"a"],"o":{"a":null}}"#]);

@@ -365,3 +365,32 @@ fn only_pages_of_an_allowed_origin_are_let_in() {
             .contains("access-control-allow-origin: https://app.example\r")
     );
 }
+
+#[test]
+fn a_mistyped_result_or_event_fails_its_call_and_leaves_no_change() {
+    let cluster = Cluster::start(1);
+    let schema = r#"{"methods":[
+        {"name":"say","kind":"command","result":{"type":"object","properties":{"result":{"type":"integer"}}}},
+        {"name":"ask","kind":"query","result":{"type":"object","properties":{"asked":{"type":"integer"}}}}],
+        "events":[{"topic":"said","type":{"type":"object","properties":{"event":{"type":"integer"}}}}]}"#;
+    probe::create_parrot(&cluster, "p", schema);
+    let call = |method: &str, arguments: &str| {
+        http(
+            &cluster,
+            1,
+            &format!("POST /v1/fsms/p/call/{method}"),
+            arguments,
+        )
+    };
+    let fails = |method: &str, arguments: &str, path: &str| {
+        let answer = call(method, arguments);
+        assert_eq!(answer.code(), (422, "bad-result"));
+        assert!(answer.body.to_string().contains(path), "{}", answer.body);
+    };
+    assert_eq!(call("say", r#"{"result":1}"#).status, 200);
+    fails("say", r#"{"result":"12.5"}"#, "`result.result`");
+    fails("say", r#"{"event":"12.5"}"#, "`data.event`");
+    assert_eq!(call("ask", "{}").body, json!({"result": 1}));
+    assert_eq!(call("say", r#"{"asked":"12.5"}"#).status, 200);
+    fails("ask", "{}", "`result.asked`");
+}

@@ -28,6 +28,12 @@ fn forms(text: &str) -> [Vec<u8>; 5] {
     ]
 }
 
+/// The forms of a file of commands, which are data. Nothing is guessed or trimmed there.
+fn command_forms(text: &str) -> [Vec<u8>; 3] {
+    let crlf = text.replace('\n', "\r\n");
+    [utf16(text), format!("\u{feff}{text}").into(), crlf.into()]
+}
+
 /// What `$(cat FILE)` makes of a file.
 fn by_shell(file: &[u8]) -> Vec<u8> {
     let mut value: Vec<u8> = file.iter().copied().filter(|byte| *byte != 0).collect();
@@ -104,7 +110,7 @@ fn lines_give_the_same_answers_however_they_were_saved() {
     let types = ["x-ndjson", "ndjson", "jsonl; charset=utf-8"]
         .iter()
         .cycle();
-    for (form, kind) in forms(text).iter().zip(types) {
+    for (form, kind) in command_forms(text).iter().zip(types) {
         let file = save(&cluster, form);
         let answers = cluster.coracle_ok(&["apply", "kv", "--lines", &file, "--answers"]);
         assert_eq!(answers, "ok\ncaf\u{e9}\nok\n", "{form:x?}");
@@ -124,13 +130,19 @@ fn lines_give_the_same_answers_however_they_were_saved() {
 #[test]
 fn what_is_data_stays_data() {
     let cluster = with_kv();
-    let file = save(&cluster, "put a 1\r2\nput b 3 \n");
+    let file = save(&cluster, "put a 1\r2\nput b 3\t\t \r\n");
     cluster.coracle_ok(&["apply", "kv", "--lines", &file]);
-    assert_eq!([get(&cluster, "a"), get(&cluster, "b")], ["1\r2", "3"]);
+    assert_eq!([get(&cluster, "a"), get(&cluster, "b")], ["1\r2", "3\t\t "]);
 
-    let file = save(&cluster, "put b 3 \n");
+    let lines = ["Content-Type: application/x-ndjson"];
+    send(&cluster, APPLY, &lines, b"put b 4 \n");
+    assert_eq!(get(&cluster, "b"), "4 ");
+
+    let file = save(&cluster, "put a 3\r4");
+    let load = cluster.coracle(&["apply", "kv", "--lines", &file]);
+    assert!(!load.status.success() && said(&load).contains("no LF"));
     cluster.coracle_ok(&["apply", "kv", "--lines", &file, "--verbatim"]);
-    assert_eq!(get(&cluster, "b"), "3 ");
+    assert_eq!(get(&cluster, "a"), "3\r4");
 
     send(&cluster, APPLY, &[], b"put c 1 \r\n2 \r");
     assert_eq!(get(&cluster, "c"), "1 \r\n2 \r");
@@ -158,7 +170,7 @@ fn answers_in_json_name_their_lines_and_those_that_fail() {
 fn other_bodies_of_text_are_read_in_the_same_way() {
     let cluster = with_kv();
     let keyed = ["Content-Type: application/jsonl", "Idempotency-Key: k"];
-    for form in forms("put a 1\n") {
+    for form in command_forms("put a 1\n") {
         assert_eq!(send(&cluster, APPLY, &keyed, &form), (200, "ok".into()));
     }
     assert_eq!(send(&cluster, APPLY, &keyed, b"put a 1\rput b 2").0, 400);

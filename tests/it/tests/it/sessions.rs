@@ -382,3 +382,26 @@ fn commands_that_nobody_waits_for_any_more_hold_up_no_others_and_count_once_at_m
     let total: u64 = String::from_utf8_lossy(&total).parse().unwrap();
     assert!((100_000..=100_100).contains(&total), "{total}");
 }
+
+#[test]
+fn a_load_outlasts_its_timeout_while_the_fsm_applies_commands() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("probe", "probe", &[]);
+    wait_for_sessions(&cluster, "probe");
+    // After the quick commands, the client sends all the slow ones at once.
+    let slow = "emit {\"topic\":\"noise\",\"data\":1,\"times\":8000}\n";
+    let lines = "add {\"n\":1}\n".repeat(2000) + &slow.repeat(600) + "add {\"n\":1}\n";
+    let words = [
+        "apply",
+        "probe",
+        "--lines",
+        "-",
+        "-ojson",
+        "--timeout",
+        "2s",
+    ];
+    let (code, summary, said) = finish(piped(&mut cluster.command(&words)), &lines);
+    assert_eq!(code, Some(0), "{said}");
+    assert_eq!(summary[0]["count"], 2601);
+    assert_eq!(crate::probe::state(&cluster).value["total"], 2001);
+}

@@ -39,6 +39,35 @@ fn a_watcher_goes_on_from_a_query_and_through_the_loss_of_each_node() {
 }
 
 #[test]
+fn a_topic_selects_longer_ones_only_after_a_slash_or_as_a_prefix() {
+    let cluster = probe::start(1, "");
+    let index = state(&cluster).index.to_string();
+    for key in ["user-17", "user-1", "user-1.old", "user-1/mail"] {
+        call(&cluster, "put", json!({"key": key, "value": "x"}));
+    }
+    add(&cluster);
+    for (selectors, keys) in [
+        (&["key/user-1"][..], "user-1 user-1/mail"),
+        (&["key/user-1."], "user-1.old"),
+        (
+            &["--prefix", "key/user-1"],
+            "user-17 user-1 user-1.old user-1/mail",
+        ),
+    ] {
+        let count = (keys.split(' ').count() + 1).to_string();
+        let words = [
+            "watch", "probe", "--index", &index, "--count", &count, "total",
+        ];
+        let lines = cluster.coracle_ok(&[&words, selectors].concat());
+        let topics = lines
+            .lines()
+            .filter_map(|line| line.split_whitespace().nth(1));
+        let topics = Vec::from_iter(topics).join(" ").replace("key/", "");
+        assert_eq!(topics, format!("{keys} total"));
+    }
+}
+
+#[test]
 fn a_node_without_a_replica_serves_calls_watchers_and_waiters() {
     let cluster = probe::start(2, "");
     cluster.coracle_ok(&["fsm", "place", "probe", "--node", "n1"]);

@@ -14,9 +14,9 @@ function printed(value) {
   return JSON.stringify(value instanceof Uint8Array || value instanceof Set ? [...value] : value);
 }
 
-function describe(sample, { field, module }) {
+function describe(sample, { field }) {
   const value = sample[field];
-  const isMilliseconds = field === "duration" && !module.endsWith("plain");
+  const isMilliseconds = field === "duration";
   const keys = value instanceof Map ? new Set([...value.keys()].map((key) => typeof key)) : [];
   const type = [value.constructor.name, ...keys].join(" of ");
   return { type, json: printed(isMilliseconds ? Math.round(value * 1e6) : value) };

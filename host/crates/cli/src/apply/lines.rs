@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use coracle_client::{Client, ClientError, Code, Outcome, Session};
+use coracle_node::text::{Lines, MAX_LINE_BYTES};
 use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -40,7 +41,11 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), Failure> {
     let options = &options.with_resumed_options()?;
-    let (chunks, total) = source::open(file, options.verbatim)?;
+    let lines = match options.verbatim {
+        true => Lines::verbatim(MAX_LINE_BYTES),
+        false => Lines::commands(MAX_LINE_BYTES),
+    };
+    let (chunks, total) = source::open(file, lines)?;
     let started = Instant::now();
     let session = client.session(fsm, options.session_options()).await?;
     let name = session.id().map(|id| options.resume_token(id));

@@ -13,7 +13,7 @@ pub(super) struct LoadOptions {
     /// Print the reply to each line; -o json adds line numbers and failed lines
     #[arg(long, conflicts_with = "command")]
     pub(super) answers: bool,
-    /// Split lines at LF or CRLF and preserve all other bytes, including whitespace at the ends of lines
+    /// Read binary commands: give no meaning to a byte order mark, and accept input that resembles UTF-16 or an archive
     #[arg(long, conflicts_with = "command")]
     pub(super) verbatim: bool,
     /// Resume an interrupted load; the input must be unchanged, and the fsm must not have been restored since

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::super::Failure;
-use coracle_node::text::{Lines, MAX_LINE_BYTES};
+use coracle_node::text::Lines;
 
 /// The maximum number of lines in a chunk.
 const MAX_CHUNK_LINES: usize = 8192;
@@ -30,7 +30,7 @@ pub(crate) type LineChunk = Result<Vec<Line>, Failure>;
 /// Starts reading a file, or stdin for `-`. Returns the receiver of the lines and the source's size, if known.
 pub(crate) fn open(
     file: &Path,
-    verbatim: bool,
+    lines: Lines,
 ) -> Result<(mpsc::Receiver<LineChunk>, Option<u64>), Failure> {
     let is_stdin = file == Path::new("-");
     let name = match is_stdin {
@@ -47,10 +47,6 @@ pub(crate) fn open(
             Box::new(opened),
             metadata.is_file().then_some(metadata.len()),
         )
-    };
-    let lines = match verbatim {
-        true => Lines::verbatim(MAX_LINE_BYTES),
-        false => Lines::new(MAX_LINE_BYTES),
     };
     let (sender, chunks) = mpsc::channel(READ_AHEAD_CHUNKS);
     thread::spawn(move || {
@@ -72,7 +68,7 @@ fn read(
         let mut chunk = Vec::new();
         while chunk.len() < MAX_CHUNK_LINES {
             match lines.take() {
-                Ok(Some(line)) if line.is_blank() => {}
+                Ok(Some(line)) if line.bytes.is_empty() => {}
                 Ok(Some(line)) => chunk.push(Line {
                     number: line.number,
                     command: line.bytes,
@@ -98,11 +94,13 @@ fn read(
 
 #[cfg(test)]
 mod tests {
+    use coracle_node::text::MAX_LINE_BYTES;
+
     use super::*;
 
     fn read_all(text: &'static [u8]) -> Vec<(u64, Vec<u8>, u64)> {
         let (sender, mut receiver) = mpsc::channel(16);
-        read(text, Lines::new(MAX_LINE_BYTES), &sender).expect("readable");
+        read(text, Lines::commands(MAX_LINE_BYTES), &sender).expect("readable");
         drop(sender);
         let mut lines = Vec::new();
         while let Some(chunk) = receiver.blocking_recv() {
@@ -114,13 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_keep_their_numbers_and_bytes_and_blank_ones_are_skipped() {
+    fn lines_keep_their_numbers_and_bytes_and_empty_ones_are_skipped() {
         let lines = read_all(b"put a 1\n\nput b \xff\r\n  \nput c 3");
         assert_eq!(
             lines,
             [
                 (1, b"put a 1".to_vec(), 8),
                 (3, b"put b \xff".to_vec(), 18),
+                (4, b"  ".to_vec(), 21),
                 (5, b"put c 3".to_vec(), 28),
             ]
         );

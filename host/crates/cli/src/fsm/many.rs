@@ -9,7 +9,7 @@ use coracle_client::{
 };
 use coracle_contract::printable;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
-use coracle_node::text;
+use coracle_node::text::{self, Lines, MAX_LINE_BYTES};
 use serde_json::{Map, Value, json};
 
 use super::{FsmOptions, resolve};
@@ -72,7 +72,7 @@ impl CreateMany {
 
 /// Reads the names in a file, without duplicates and grouped by tenant.
 async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
-    let (mut input, _) = source::open(file, false)?;
+    let (mut input, _) = source::open(file, Lines::new(MAX_LINE_BYTES))?;
     let mut names = BTreeSet::new();
     while let Some(chunk) = input.recv().await {
         for line in chunk? {

@@ -6,6 +6,7 @@
 mod commands;
 mod connection;
 mod connections;
+mod progress;
 mod queries;
 mod queue;
 

@@ -96,6 +96,8 @@ impl Session {
 
     /// Applies the commands and yields one result per command, in order.
     ///
+    /// The client's timeout does not end a session while the fsm keeps applying commands.
+    ///
     /// If the session cannot continue, the stream ends early with an error. If that error's outcome is unknown, the
     /// outcomes of later commands are also unknown.
     pub fn apply(

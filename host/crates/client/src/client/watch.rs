@@ -46,7 +46,8 @@ pub enum WatchFrom {
 #[derive(Debug)]
 pub struct Watch {
     fsm: Fsm,
-    topics: Vec<String>,
+    /// The query parameters that select the topics.
+    selectors: Vec<String>,
     from: WatchFrom,
     /// The index of the most recently used endpoint.
     endpoint_index: usize,
@@ -81,16 +82,39 @@ struct Frame {
 }
 
 impl Fsm {
-    /// Watches the events whose topic starts with any of `topics`, or all events if `topics` is empty. The watch is
-    /// established when this method returns.
+    /// Watches the events on `topics`, or all events if `topics` is empty. The watch is established when this method
+    /// returns.
+    ///
+    /// A topic also selects those that follow it after a `/`. A topic that does not end in a letter or digit, such as
+    /// `key/`, is a prefix.
     ///
     /// # Errors
     ///
     /// As for [`Watch::next`]. Also fails if no node responds before the timeout.
     pub async fn watch(&self, topics: &[&str], from: WatchFrom) -> Result<Watch, ClientError> {
+        self.watch_with_prefixes(topics, &[], from).await
+    }
+
+    /// Like [`watch`](Self::watch), and also selects every topic that starts with one of `prefixes`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`watch`](Self::watch).
+    pub async fn watch_with_prefixes(
+        &self,
+        topics: &[&str],
+        prefixes: &[&str],
+        from: WatchFrom,
+    ) -> Result<Watch, ClientError> {
+        let topics = topics
+            .iter()
+            .map(|topic| format!("topic={}", percent_encode(topic)));
+        let prefixes = prefixes
+            .iter()
+            .map(|prefix| format!("prefix={}", percent_encode(prefix)));
         let mut watch = Watch {
             fsm: self.clone(),
-            topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+            selectors: topics.chain(prefixes).collect(),
             from,
             endpoint_index: 0,
             reconnect_delay: Duration::ZERO,
@@ -267,11 +291,7 @@ impl Watch {
             WatchFrom::Index(index) => Some(format!("index={index}")),
             WatchFrom::Cursor(cursor) => Some(format!("after={}", percent_encode(cursor))),
         };
-        let topics = self
-            .topics
-            .iter()
-            .map(|topic| format!("topic={}", percent_encode(topic)));
-        let query: Vec<_> = topics.chain(from).collect();
+        let query: Vec<_> = self.selectors.iter().cloned().chain(from).collect();
         let path = fsm_path(&self.fsm.name, &format!("/watch?{}", query.join("&")))?;
         path.parse()
             .map_err(|error| ClientError::Request(format!("{error}")))

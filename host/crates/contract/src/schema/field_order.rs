@@ -21,20 +21,6 @@ impl PartialEq for Position {
     }
 }
 
-impl Type {
-    /// The names of a record's fields in the order of their declaration, as far as the schema shows it.
-    pub fn declared_order(&self) -> Vec<&str> {
-        let mut names =
-            Vec::from_iter(in_listed_order(&self.properties).map(|(name, _)| name.as_str()));
-        // Older nodes and SDKs sort `properties`, so fall back to `required`, which they keep in the declared order.
-        if names.is_sorted() && !self.required.is_sorted() {
-            let ranks: BTreeMap<_, _> = self.required.iter().map(String::as_str).zip(0..).collect();
-            names.sort_by_key(|name| ranks.get(name).copied().unwrap_or(usize::MAX));
-        }
-        names
-    }
-}
-
 fn in_listed_order(properties: &Properties) -> impl Iterator<Item = (&String, &Type)> {
     let mut fields = Vec::from_iter(properties);
     fields.sort_by_key(|(_, field)| field.position.0);
@@ -79,14 +65,7 @@ mod tests {
     #[test]
     fn fields_are_written_in_the_order_in_which_they_were_read() {
         let json = r#"{"properties":{"start":{"properties":{"y":{},"x":{}}},"end":{}}}"#;
-        assert_eq!(read(json).declared_order(), ["start", "end"]);
         assert_eq!(serde_json::to_string(&read(json)).expect("JSON"), json);
-    }
-
-    #[test]
-    fn required_gives_the_order_if_the_properties_are_sorted() {
-        let sorted = read(r#"{"properties":{"a":{},"b":{},"c":{}},"required":["c","b"]}"#);
-        assert_eq!(sorted.declared_order(), ["c", "b", "a"]);
     }
 
     #[test]

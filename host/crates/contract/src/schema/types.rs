@@ -11,7 +11,7 @@ use super::field_order::{self, Position};
 use crate::printable;
 
 /// The maximum number of characters of an invalid value that an error quotes.
-const MAX_QUOTED_CHARS: usize = 80;
+pub(super) const MAX_QUOTED_CHARS: usize = 80;
 
 /// The work limit of one check. Unions multiply the work, and a tenant controls both the type and the value. The
 /// machine must validate whatever remains unchecked.
@@ -66,8 +66,7 @@ pub struct Type {
     /// The key type of a map. Keys are not checked.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "note")]
     pub property_names: Option<Box<Self>>,
-    /// The type of a map's keys, where `property_names` does not give it. Only clients with exact types use this
-    /// member and the next, so that rebuilding a plugin does not change the types of other generated clients.
+    /// The type of a map's keys, where `property_names` does not give it.
     #[serde(rename = "x-keys", deserialize_with = "note")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<Box<Self>>,
@@ -145,15 +144,21 @@ impl Type {
         let mut remaining_steps = MAX_STEPS;
         self.walk(value, &mut remaining_steps).map_err(|miss| {
             let shown = |value: &Value| value.to_string().chars().take(MAX_QUOTED_CHARS).collect();
-            let mismatch = Mismatch {
-                path: String::new(),
-                found: miss.found.map_or_else(|| "missing".into(), shown),
-                wanted: format!("{}{}", miss.wanted, miss.wanted.bounds()),
-            };
+            let found = miss.found.map_or_else(|| "missing".into(), shown);
+            let mismatch = miss.wanted.mismatch(found);
             miss.steps
                 .iter()
                 .fold(mismatch, |mismatch, step| mismatch.within(step))
         })
+    }
+
+    /// Returns the mismatch for a value that was found in place of this type.
+    pub(super) fn mismatch(&self, found: String) -> Mismatch {
+        Mismatch {
+            path: String::new(),
+            found,
+            wanted: format!("{self}{}", self.bounds()),
+        }
     }
 
     fn walk<'a>(

@@ -51,7 +51,7 @@ pub(super) fn call(
     let takes_one = guest.live().is_some_and(Instance::takes_one);
     let host_state = replicated.host_state().unwrap_or(&empty);
     let mut replay = BatchReplay {
-        executor: EntryExecutor::new(guest, environment, host_state)
+        executor: EntryExecutor::new(guest, environment, host_state, replicated.version())
             .with_priority(recorded.has_priority),
         batch,
         limits: &spec.limits,

@@ -72,6 +72,7 @@ impl CallApplier<'_> {
             plan.withhold(&guide.withheld());
         }
         let undoes_refusals = self.guest.live().is_some_and(Instance::undoes_refusals);
+        let version = self.replicated.version();
         let mut effects = if self.lookahead.skips(position.index) {
             // Take a snapshot soon, so that later replicas need not know about the skip.
             self.snapshots.make_urgent();
@@ -83,11 +84,11 @@ impl CallApplier<'_> {
             self.replicated.host_state().zip(self.replicated.spec())
         {
             let (commands, timers) = ((batch, &plan.calls()[..]), (host_state, &spec.limits));
-            methods::call(self.guest, environment, commands, timers, failures)?
+            methods::call(self.guest, environment, commands, timers, version, failures)?
         } else if let Some(spec) = self.replicated.spec().filter(|_| undoes_refusals) {
             let (commands, no_timers) = ((batch, &plan.calls()[..]), HostState::default());
             let timers = (&no_timers, &spec.limits);
-            methods::call(self.guest, environment, commands, timers, failures)?
+            methods::call(self.guest, environment, commands, timers, version, failures)?
         } else {
             batch::call(self.guest, environment, batch, &plan.calls(), failures)?
         };
@@ -146,6 +147,7 @@ impl CallApplier<'_> {
                 self.guest,
                 environment,
                 timers,
+                self.replicated.version(),
                 members,
                 selection,
                 originally_fired,

@@ -5,22 +5,27 @@
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls.
 
-use coracle_contract::{Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned};
+use coracle_contract::{
+    Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned, Schema,
+};
 
 use super::effects::{ExecutionCost, Failure};
 use super::equal_timers::EqualTimers;
 use super::guest::Guest;
 use super::host_state::HostState;
 use super::instance::{FrozenImage, Instance};
+use super::outputs::check_commands;
 use super::sends::SendTracker;
 use super::stop::StopReason;
 use super::verdict::Call;
+use crate::version::ClusterVersion;
 
 /// Executes the guest calls of one log entry.
 #[derive(Debug)]
 pub(super) struct EntryExecutor<'a> {
     guest: &'a mut Guest,
     environment: &'a Environment,
+    version: ClusterVersion,
     /// An image taken after some of the kept calls, so that each is replayed at most once.
     savepoint: Option<FrozenImage>,
     /// The calls kept since the savepoint.
@@ -37,10 +42,12 @@ impl<'a> EntryExecutor<'a> {
         guest: &'a mut Guest,
         environment: &'a Environment,
         host_state: &'a HostState,
+        version: ClusterVersion,
     ) -> Self {
         Self {
             guest,
             environment,
+            version,
             savepoint: None,
             kept: Vec::new(),
             fuel: 0,
@@ -76,10 +83,7 @@ impl<'a> EntryExecutor<'a> {
         let called = self.guest.call_methods(self.environment, call)?;
         let called = called.and_then(|(mut returned, fuel)| {
             let schema = self.guest.schema();
-            let Err(error) = self
-                .sends
-                .check(&mut returned, schema.as_deref(), call.is_answer())
-            else {
+            let Err(error) = self.check(call, &mut returned, schema.as_deref()) else {
                 if let Some((base, schema)) = self.guest.base().zip(schema.as_ref()) {
                     self.equal_timers
                         .resolve(call, &mut returned, &base.spec, schema);
@@ -87,7 +91,7 @@ impl<'a> EntryExecutor<'a> {
                 return Ok((returned, fuel));
             };
             self.guest.abandon();
-            let (class, detail) = (FailureClass::BadResult, error.to_string().as_str().into());
+            let (class, detail) = (FailureClass::BadResult, error.as_str().into());
             Err(Failure {
                 class,
                 detail,
@@ -99,6 +103,23 @@ impl<'a> EntryExecutor<'a> {
             self.fuel = fuel;
             returned
         }))
+    }
+
+    /// Checks the messages, results and events of a call. An error fails the whole call.
+    fn check(
+        &mut self,
+        call: &Call,
+        returned: &mut Vec<Returned>,
+        schema: Option<&Schema>,
+    ) -> Result<(), String> {
+        let sent = self.sends.check(returned, schema, call.is_answer());
+        sent.map_err(|error| error.to_string())?;
+        match schema.filter(|_| self.version >= ClusterVersion::V0_5) {
+            Some(schema) => {
+                check_commands(schema, call, returned).map_err(|error| error.to_string())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Returns the random bytes drawn by the call that is not yet kept or undone.

@@ -22,6 +22,7 @@ use super::stop::StopReason;
 use super::timers::{FiringOrder, TimerDraft, Timers};
 use super::verdict::{Call, Verdict};
 use crate::task::Outcome;
+use crate::version::ClusterVersion;
 
 /// Which timers an entry fires.
 #[derive(Debug, Clone, Copy)]
@@ -86,12 +87,13 @@ pub(super) fn fire(
     guest: &mut Guest,
     environment: &Environment,
     (host_state, limits): (&HostState, &Limits),
+    version: ClusterVersion,
     members: &Configuration,
     selection: TimerSelection<'_>,
     mut originally_fired: Option<FiredTimers>,
 ) -> Result<Effects, StopReason> {
     let mut firing = TimerExecution {
-        executor: EntryExecutor::new(guest, environment, host_state)
+        executor: EntryExecutor::new(guest, environment, host_state, version)
             .with_reserve(selection.awaited_link().is_some()),
         limits,
         draft: host_state.draft(limits),

@@ -15,6 +15,7 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use super::effects::Output;
 use super::entries::{decode, environment, read};
 use super::options::WorkerContext;
+use super::outputs::checked_reply;
 use super::required_limits::RequiredLimits;
 use super::state_file::StateSink;
 use super::stop::{GuestFailure, StepError, StopReason};
@@ -359,7 +360,8 @@ impl Instance {
     ) -> Result<Reply, Fault> {
         self.machine.prepare_undo()?;
         self.machine.set_caller(caller);
-        self.machine.query(environment, request)
+        let reply = self.machine.query(environment, request)?;
+        checked_reply(self.schema.as_deref(), request, reply)
     }
 
     /// Prepares to undo the next call of commands in place.

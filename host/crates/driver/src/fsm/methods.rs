@@ -19,6 +19,7 @@ use super::stop::StopReason;
 use super::timers::TimerDraft;
 use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
+use crate::version::ClusterVersion;
 
 /// The progress of a batch that is being applied.
 #[derive(Debug)]
@@ -54,11 +55,12 @@ pub(super) fn call(
     environment: &Environment,
     (batch, ordinals): (&Batch, &[usize]),
     (host_state, limits): (&HostState, &Limits),
+    version: ClusterVersion,
     failures: u32,
 ) -> Result<Effects, StopReason> {
     let takes_one = guest.live().is_some_and(Instance::takes_one);
     let mut execution = BatchExecution {
-        executor: EntryExecutor::new(guest, environment, host_state)
+        executor: EntryExecutor::new(guest, environment, host_state, version)
             .with_priority(batch.has_priority()),
         batch,
         host_state,

@@ -61,6 +61,7 @@ mod migrating;
 mod options;
 mod outbox;
 mod output_mark;
+mod outputs;
 mod overdue;
 mod participant;
 mod pause;

@@ -103,17 +103,25 @@ pub(super) enum Decoder {
     Narrow,
     Wide(Wide),
     Broken(Wide),
+    /// The input resembles this encoding, but may be binary data, because it has no byte order mark.
+    Unmarked(Wide),
     Compressed(&'static str),
 }
 
 impl Decoder {
-    /// Moves all decodable input from `raw` to `text`.
-    pub(super) fn advance(&mut self, raw: &mut BytesMut, text: &mut BytesMut, has_ended: bool) {
+    /// Moves all decodable input from `raw` to `text`. Unless `may_guess` is set, a wide encoding needs its mark.
+    pub(super) fn advance(
+        &mut self,
+        raw: &mut BytesMut,
+        text: &mut BytesMut,
+        has_ended: bool,
+        may_guess: bool,
+    ) {
         // Do not wait for more input after a short line, because an interactive user expects a response.
         let is_typed = || raw.len() > 1 && raw.contains(&b'\n') && !raw.contains(&0);
         if matches!(self, Self::Fresh) && (raw.len() >= HEAD_BYTES || has_ended || is_typed()) {
             let mark;
-            (*self, mark) = Self::of(raw);
+            (*self, mark) = Self::of(raw, may_guess);
             drop(raw.split_to(mark));
         }
         match *self {
@@ -129,12 +137,12 @@ impl Decoder {
                     *self = Self::Broken(wide);
                 }
             }
-            Self::Broken(_) | Self::Compressed(_) => raw.clear(),
+            Self::Broken(_) | Self::Unmarked(_) | Self::Compressed(_) => raw.clear(),
         }
     }
 
     /// Returns the decoder for a text that starts with `head`, and the length of its byte order mark.
-    fn of(head: &[u8]) -> (Self, usize) {
+    fn of(head: &[u8], may_guess: bool) -> (Self, usize) {
         if let Some((_, name)) = COMPRESSED.iter().find(|(magic, _)| head.starts_with(magic)) {
             return (Self::Compressed(name), 0);
         }
@@ -143,7 +151,8 @@ impl Decoder {
         }
         match head.starts_with(UTF8_MARK) {
             true => (Self::Narrow, UTF8_MARK.len()),
-            false => (Wide::guess(head).map_or(Self::Narrow, Self::Wide), 0),
+            false if may_guess => (Wide::guess(head).map_or(Self::Narrow, Self::Wide), 0),
+            false => (Wide::guess(head).map_or(Self::Narrow, Self::Unmarked), 0),
         }
     }
 
@@ -151,6 +160,7 @@ impl Decoder {
     pub(super) fn check(&self, line: u64) -> Result<(), TextError> {
         match self {
             Self::Broken(wide) => Err(TextError::Broken(line, wide.name)),
+            Self::Unmarked(wide) => Err(TextError::Unmarked(wide.name)),
             Self::Compressed(name) => Err(TextError::Compressed(name)),
             _ => Ok(()),
         }

@@ -38,11 +38,23 @@ enum End {
     Cr,
 }
 
+/// What may be changed in the lines.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Content {
+    /// Text that a person wrote. Its encoding and line terminator may be guessed, and trailing whitespace is removed.
+    #[default]
+    Text,
+    /// Users' data. It is decoded only as a byte order mark declares, and refused where text would need a guess.
+    Commands,
+    /// Bytes, which are only split.
+    Verbatim,
+}
+
 #[derive(Debug, Default)]
 pub struct Lines {
     /// The maximum line length, in bytes.
     limit: usize,
-    is_verbatim: bool,
+    content: Content,
     decoder: Decoder,
     /// The input that is not decoded yet.
     raw: BytesMut,
@@ -63,10 +75,19 @@ impl Lines {
         }
     }
 
+    /// Splits commands at LF or CRLF, and keeps their content.
+    pub fn commands(limit: usize) -> Self {
+        Self {
+            content: Content::Commands,
+            end: Some(End::Lf),
+            ..Self::new(limit)
+        }
+    }
+
     /// Splits bytes at LF or CRLF, without decoding or trimming.
     pub fn verbatim(limit: usize) -> Self {
         Self {
-            is_verbatim: true,
+            content: Content::Verbatim,
             decoder: Decoder::Narrow,
             end: Some(End::Lf),
             ..Self::new(limit)
@@ -75,16 +96,21 @@ impl Lines {
 
     /// Splits a complete text.
     pub(crate) fn of(bytes: &[u8]) -> Self {
-        let mut lines = Self::new(usize::MAX);
-        lines.push(bytes);
-        lines.finish();
-        lines
+        Self::new(usize::MAX).with_input(bytes)
+    }
+
+    /// Supplies the complete input.
+    pub(crate) fn with_input(mut self, bytes: &[u8]) -> Self {
+        self.push(bytes);
+        self.finish();
+        self
     }
 
     pub(crate) fn push(&mut self, piece: &[u8]) {
         self.raw.extend_from_slice(piece);
+        let may_guess = self.content == Content::Text;
         self.decoder
-            .advance(&mut self.raw, &mut self.text, self.has_ended);
+            .advance(&mut self.raw, &mut self.text, self.has_ended, may_guess);
     }
 
     /// Marks the end of the input.
@@ -137,11 +163,14 @@ impl Lines {
             if !self.has_ended || self.text.is_empty() {
                 return Ok(None);
             }
+            if self.content == Content::Commands && number == 1 && line.contains(&b'\r') {
+                return Err(TextError::OnlyCr);
+            }
         }
         if end == End::Cr && rest.starts_with(b"\n") && !line.is_empty() {
             return Err(TextError::MixedEnds(number));
         }
-        if let Some(wide) = Wide::guess(line).filter(|_| !self.is_verbatim) {
+        if let Some(wide) = Wide::guess(line).filter(|_| self.content != Content::Verbatim) {
             return Err(TextError::MixedEncodings(number, wide.name));
         }
         let (length, has_end) = (line.len(), found.is_some());
@@ -151,7 +180,11 @@ impl Lines {
         (self.taken, self.searched) = (number, 0);
         Ok(Some(Line {
             number,
-            bytes: if self.is_verbatim { bytes } else { tidy(bytes) },
+            bytes: if self.content == Content::Text {
+                tidy(bytes)
+            } else {
+                bytes
+            },
             has_end,
         }))
     }

@@ -99,6 +99,23 @@ fn binary_lines_keep_their_bytes() {
 }
 
 #[test]
+fn commands_keep_their_content_or_are_refused() {
+    let lines = ["a\tb\t\t", "code  ", "\t", "\u{feff}c\rd"];
+    let text = lines.join("\r\n");
+    let marked = format!("\u{feff}{text}");
+    for size in [1, 3, usize::MAX] {
+        let read = |bytes: &[u8]| split(Lines::commands(24), bytes, size);
+        let whole = (lines.map(Vec::from).to_vec(), None);
+        assert_eq!(read(text.as_bytes()), whole);
+        assert_eq!(read(marked.as_bytes()), whole);
+        assert_eq!(read(&utf16(&marked, u16::to_le_bytes)), whole);
+        let unmarked = Some(TextError::Unmarked("UTF-16"));
+        assert_eq!(read(b"a\0b\0c\0d\0\n"), (Vec::new(), unmarked));
+        assert_eq!(read(b"a\rb"), (Vec::new(), Some(TextError::OnlyCr)));
+    }
+}
+
+#[test]
 fn verbatim_lines_lose_only_their_ends() {
     let (lines, error) = split(Lines::verbatim(9), b"\xff\xfea \r\na\0b\0c\0\nb\r ", 1);
     assert_eq!(lines, [&b"\xff\xfea "[..], b"a\0b\0c\0", b"b\r "]);

@@ -1,16 +1,10 @@
-//! Generates the Go code for `--native-types`: enums, event types, and the converters (*forms*) defined in
-//! `native.txt`.
+//! Generates the enums and event types of a Go client, and the converters (*forms*) defined in `native.txt`.
 
 use super::{Writer, type_name};
 use crate::model::{Field, Shape};
 use crate::names::{Scope, member};
 use crate::native::Format;
 use crate::text::{joined, one_line, quoted, scalar};
-
-/// The additional names that a client with native types declares.
-pub(super) const RESERVED: &str = "AnyEvent Events MapOf OtherEvent";
-
-pub(super) const IMPORTS: [&str; 5] = ["bytes", "encoding/base64", "encoding/json", "math", "time"];
 
 /// Returns the converter for a format, or `None` if `encoding/json` already handles it.
 fn scalar_form(format: Format) -> Option<String> {
@@ -65,35 +59,34 @@ impl Writer<'_> {
             parts.extend(both.map(|(name, form)| format!("var of{name} = {form}\n")));
         }
         parts.push(include_str!("native.txt").into());
-        if self.model.is_exact {
-            parts.push(include_str!("exact.txt").into());
-        }
+        parts.push(include_str!("exact.txt").into());
         parts
     }
 
     /// Generates an event type for each topic, and the function that selects the type of an event.
     fn events(&self, file: &mut Scope<'_>) -> Vec<String> {
-        let (mut parts, mut forms, mut cases) = (Vec::new(), Vec::new(), String::new());
-        for (topic, shape) in self.model.narrowest_first() {
+        let (mut parts, mut targets, mut cases) = (Vec::new(), String::new(), String::new());
+        for (topic, declared) in self.model.narrowest_first() {
             let name = file.take(&type_name(&format!("{topic} event")));
-            let (topic, data) = (quoted(topic), self.annotation(shape, false));
+            let (topic, data) = (quoted(topic), self.annotation(&declared.shape, false));
             parts.push(format!(
-                "// {name} is an event whose topic begins with {}.\ntype {name} Event[{data}]\n\n\
+                "// {name} is an event on the declared topic {}.\ntype {name} Event[{data}]\n\n\
                  func (e {name}) Raw() coracle.Event {{\n\treturn e.Event\n}}\n",
                 one_line(&topic),
             ));
-            forms.extend(self.form(shape).map(|form| format!("{topic}: {form}")));
+            let target = self.target("data", &declared.shape, declared.check);
+            targets += &format!("\tcase {topic}:\n\t\treturn {target}\n");
             cases += &format!(
-                "\tif strings.HasPrefix(raw.Topic, {topic}) {{\n\t\tevent, err := readEvent[{data}](raw, {topic})\n\
-                 \t\treturn {name}(event), err\n\t}}\n"
+                "\tcase {topic}:\n\t\tevent, err := readEvent[{data}](raw, {topic})\n\
+                 \t\treturn {name}(event), err\n"
             );
         }
         parts.push(format!(
-            "var topicForms = map[string]form{{{}}}\n",
-            forms.join(", ")
+            "func eventTarget(topic string, data any) any {{\n\tswitch topic {{\n{targets}\t}}\n\treturn data\n}}\n"
         ));
         parts.push(format!(
-            "func typedEvent(raw coracle.Event) (AnyEvent, error) {{\n{cases}\treturn OtherEvent{{raw}}, nil\n}}\n"
+            "func typedEvent(raw coracle.Event) (AnyEvent, error) {{\n\tswitch declaredTopic(raw.Topic) {{\n{cases}\t}}\n\
+             \treturn OtherEvent{{raw}}, nil\n}}\n"
         ));
         parts
     }

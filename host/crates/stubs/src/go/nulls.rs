@@ -1,12 +1,7 @@
-//! Generates the Go code for `--keep-nulls`, with which a record sends a received null back instead of omitting it.
-//!
-//! The record needs an additional field for that, which breaks unkeyed literals. Existing programs may contain such
-//! literals, so this cannot be the default.
-
-use std::collections::BTreeSet;
+//! Generates the Go code with which a record sends a received null back instead of omitting it.
 
 use super::has_valid_tag_names;
-use crate::model::{Field, Model, Record, Shape};
+use crate::model::{Field, Record};
 use crate::text::{joined, quoted};
 
 /// The methods of a record that keeps nulls. No field may have these names.
@@ -35,35 +30,4 @@ pub(super) fn tracked(structure: &str, name: &str, record: &Record) -> String {
          \treturn r.received.unmarshal(data, (*plain)(r), {})\n}}\n",
         joined(nullable, ", ")
     )
-}
-
-/// Returns an optional, nullable field of a record that a client can both receive and send, as `Record.field`.
-pub(crate) fn field_that_loses_null(model: &Model) -> Option<String> {
-    let params = model.methods.iter().flat_map(|method| &method.params);
-    let sent = records_in(model, params.flatten().map(|param| &param.shape).collect());
-    let results = model.methods.iter().map(|method| &method.result);
-    let received = records_in(model, results.chain(model.topics.values()).collect());
-    let mut records = sent.intersection(&received).map(|at| &model.records[*at]);
-    let record = records.find(|record| is_ambiguous(record))?;
-    let field = ambiguous_fields(record).next()?;
-    Some(format!("{}.{}", record.name, field.name))
-}
-
-/// Returns the indexes of the records that these shapes contain at any depth.
-fn records_in<'a>(model: &'a Model, mut pending: Vec<&'a Shape>) -> BTreeSet<usize> {
-    let mut found = BTreeSet::new();
-    while let Some(shape) = pending.pop() {
-        match shape {
-            Shape::List(item) | Shape::Set(item) | Shape::Map(item) | Shape::Keyed(_, item) => {
-                pending.push(item);
-            }
-            Shape::Tuple(parts) => pending.extend(parts),
-            Shape::Record(at) if found.insert(*at) => {
-                pending.extend(model.records[*at].fields.iter().map(|field| &field.shape));
-            }
-            // Any other union is plain JSON in Go.
-            _ => pending.extend(shape.nullable()),
-        }
-    }
-    found
 }

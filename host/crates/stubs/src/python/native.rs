@@ -1,18 +1,10 @@
-//! Generates the Python code for `--native-types`: enums, event classes, and calls to the converters in `native.txt`.
+//! Generates the enums and event classes of a Python client, and calls to the converters in `native.txt`.
 
 use super::Writer;
 use crate::model::{Field, Shape};
 use crate::names::{Scope, constant, pascal};
 use crate::native::Format;
 use crate::text::{joined, quoted, scalar};
-
-/// The additional names that a client with native types declares or uses.
-pub(super) const RESERVED: &str =
-    "AnyEvent ArithmeticError AsyncEvents Events LookupError OSError OtherEvent ValueError";
-
-/// The additional imports. They are aliased because fields are often called `date` or `uuid`.
-pub(super) const IMPORTS: &str = "import base64 as _base64\nimport datetime as _datetime\n\
-    import enum as _enum\nimport re as _re\nimport uuid as _uuid\nimport zoneinfo as _zoneinfo\n";
 
 pub(super) fn annotation(format: Format) -> &'static str {
     match format {
@@ -47,6 +39,7 @@ pub(super) fn strict_reader(format: Format) -> Option<String> {
     let reader = reader(format)?;
     Some(match annotation(format).starts_with("_datetime.") {
         true => format!("_in_range({reader})"),
+        false if format == Format::Decimal => "_of_any_decimal".into(),
         false => reader.to_owned(),
     })
 }
@@ -96,7 +89,7 @@ impl Writer<'_> {
         !self.model.formats(shape).is_empty() || self.model.contains(shape, &has_keys)
     }
 
-    pub(super) fn exact_map_reader(&self, key: &Shape, value: &Shape) -> String {
+    pub(super) fn map_reader(&self, key: &Shape, value: &Shape) -> String {
         let (read_key, read_value) = (self.reader_or_identity(key), self.reader_or_identity(value));
         match self.model.is_string(key) {
             true => format!("_keyed({read_key}, {read_value})"),
@@ -128,24 +121,24 @@ impl Writer<'_> {
     /// Generates an event class for each topic, their union type, and the function that selects the class of an event.
     pub(super) fn events(&self, file: &mut Scope<'_>) -> String {
         let (mut classes, mut union, mut cases) = (String::new(), String::new(), String::new());
-        for (topic, shape) in self.model.narrowest_first() {
+        for (topic, declared) in self.model.narrowest_first() {
             let (class, topic) = (file.take(&pascal(&format!("{topic} event"))), quoted(topic));
             classes += &format!(
                 "@dataclass(frozen=True)\nclass {class}(Event[{}]):\n    kind: Literal[{topic}] = {topic}\n\n\n",
-                self.annotation(shape),
+                self.annotation(&declared.shape),
             );
             union += &format!("{class} | ");
             cases += &format!(
-                "    if event.topic.startswith({topic}):\n        \
+                "    if declared == {topic}:\n        \
                  return {class}(event.topic, {}, event.index, event.time_ms, event.cursor)\n",
-                self.read(shape, "event.data"),
+                self.read_reply(&declared.shape, declared.check, "event.data"),
             );
         }
         format!(
             "{classes}@dataclass(frozen=True)\nclass OtherEvent(Event[Any]):\n    \
              \"\"\"An event on an undeclared topic, with its data as plain JSON.\"\"\"\n\n    kind: None = None\n\n\n\
              AnyEvent = {union}OtherEvent\n\n\n\
-             def _typed(event: coracle_client.Event) -> AnyEvent:\n{cases}    \
+             def _typed(event: coracle_client.Event) -> AnyEvent:\n    declared = _declared(event.topic)\n{cases}    \
              return OtherEvent(event.topic, event.data, event.index, event.time_ms, event.cursor)\n"
         )
     }

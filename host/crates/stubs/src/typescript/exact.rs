@@ -1,4 +1,4 @@
-//! Generates the TypeScript code for `--exact-types`: `Set`, `Map` and `bigint` integers. See `exact.txt`.
+//! Generates the TypeScript code for `Set`, `Map` and `bigint` integers. See `exact.txt`.
 
 use super::Writer;
 use crate::model::Shape;
@@ -7,14 +7,13 @@ use crate::native::Format;
 impl Writer<'_> {
     /// Whether the shape is declared as `number | bigint`.
     pub(super) fn is_wide(&self, shape: &Shape) -> bool {
-        self.model.is_exact
-            && matches!(
-                shape,
-                Shape::Integer {
-                    fits_float: false,
-                    ..
-                }
-            )
+        matches!(
+            shape,
+            Shape::Integer {
+                fits_float: false,
+                ..
+            }
+        )
     }
 
     /// Whether a map with these keys is a `Map`. A `Map` would compare dates, bytes and tuples by identity.

@@ -1,4 +1,4 @@
-//! Generates the TypeScript code for `--native-types`: enums, event types, and the converters (*forms*) in `forms.txt`.
+//! Generates the enums and event types of a TypeScript client, and the converters (*forms*) in `forms.txt`.
 
 use std::cmp::Reverse;
 
@@ -8,9 +8,8 @@ use crate::names::{Scope, member};
 use crate::native::Format;
 use crate::text::{joined, scalar, script_quoted as quoted};
 
-/// The additional names that a client with native types declares or uses.
-pub(super) const RESERVED: &str =
-    "AnyEvent Array BigInt Date Extract Map Math Milliseconds Number String Uint8Array";
+/// A decimal is a string in TypeScript, but a machine may write it as an integer.
+const DECIMAL: Shape = Shape::Native(Format::Decimal);
 
 pub(super) fn annotation(format: Format) -> &'static str {
     match format {
@@ -34,14 +33,6 @@ fn leaf(format: Format) -> Option<&'static str> {
         Format::BigInt => "_as.bigint",
         Format::Date | Format::Decimal | Format::Uuid => return None,
     })
-}
-
-/// Fills in the placeholders of the class template for native types.
-pub(super) fn class(own: &str) -> String {
-    let watch = "watch<Topic extends string = string>(\n    \
-        options?: Omit<WatchOptions, \"topics\"> & { topics?: readonly Topic[] },\n  ): AsyncGenerator<_Watched<Topic>>";
-    let own = own.replace("$watch", watch);
-    own.replace("$event", "_typed(event)")
 }
 
 impl Writer<'_> {
@@ -73,13 +64,13 @@ impl Writer<'_> {
         let mut shapes = params
             .map(|param| &param.shape)
             .chain(results)
-            .chain(model.topics.values());
+            .chain(model.topics.values().map(|topic| &topic.shape));
         let mut parts = vec![
             "/** A duration in milliseconds. */\nexport type Milliseconds = number;\n".to_owned(),
         ];
         if shapes.any(|shape| self.converts(shape)) {
             parts.push(include_str!("forms.txt").into());
-            parts.extend(model.is_exact.then(|| include_str!("exact.txt").into()));
+            parts.push(include_str!("exact.txt").into());
         }
         for (record, name) in model.records.iter().zip(&self.records) {
             parts.extend(
@@ -93,32 +84,35 @@ impl Writer<'_> {
 
     fn events(&self) -> String {
         let (mut union, mut cases) = (String::new(), String::new());
-        for (topic, shape) in self.model.narrowest_first() {
-            let (topic, data) = (quoted(topic), self.annotation(shape));
+        for (topic, declared) in self.model.narrowest_first() {
+            let (topic, data) = (quoted(topic), self.annotation(&declared.shape));
             union += &format!("\n  | _Declared<{topic}, {data}>");
-            let data = self
-                .form(shape)
-                .map(|form| format!(", data: {form}.read(event.data)"));
-            let data = data.unwrap_or_default();
-            cases += &format!(
-                "  if (event.topic.startsWith({topic})) return {{ ...event, kind: {topic}{data} }};\n"
-            );
+            let data = self.read_reply(&declared.shape, declared.check, "event.data");
+            cases +=
+                &format!("  if (kind === {topic}) return {{ ...event, kind, data: {data} }};\n");
         }
+        let topics = joined(
+            self.model.narrowest_first().map(|(topic, _)| quoted(topic)),
+            ", ",
+        );
         if union.is_empty() {
             union = " Event<unknown>".into();
         }
         format!(
             "{}\n/** An event on any declared topic. Events on other topics have no `kind`, and plain JSON data. */\n\
              export type AnyEvent ={union};\n\n\
-             function _typed(event: Event<unknown>): Event<unknown> & {{ kind?: string }} {{\n{cases}  return event;\n}}\n",
-            include_str!("events.txt"),
+             function _typed(event: Event<unknown>, kind: string | undefined): Event<unknown> & {{ kind?: string }} {{\n\
+             {cases}  return kind === undefined ? event : {{ ...event, kind }};\n}}\n",
+            include_str!("events.txt").replace("$topics", &topics),
         )
     }
 
     fn converts(&self, shape: &Shape) -> bool {
         self.has_native_form(shape)
-            || self.model.is_native && self.model.has_floats(shape)
-            || self.model.contains(shape, &|part| self.is_wide(part))
+            || self.model.has_floats(shape)
+            || self
+                .model
+                .contains(shape, &|part| self.is_wide(part) || *part == DECIMAL)
     }
 
     /// Returns whether any part of the shape has a native type that differs from its JSON type.
@@ -131,6 +125,7 @@ impl Writer<'_> {
     pub(super) fn form(&self, shape: &Shape) -> Option<String> {
         match shape {
             _ if !self.converts(shape) || shape.is_ambiguous() => None,
+            Shape::Native(Format::Decimal) => Some("_as.decimal".into()),
             Shape::Native(format) => leaf(*format).map(str::to_owned),
             Shape::Number => Some("_as.float".into()),
             Shape::Integer { .. } => Some("_exact.integer".into()),
@@ -176,8 +171,16 @@ impl Writer<'_> {
     /// distinguished.
     fn union_form(&self, each: &[Shape]) -> String {
         let (mut records, mut forms) = (Vec::new(), Vec::new());
+        let is_number = |shape: &Shape| match shape {
+            Shape::Enum(at) => !self.model.enums[*at].has_strings(),
+            _ => matches!(
+                shape,
+                Shape::Integer { .. } | Shape::Integers(_) | Shape::Number
+            ),
+        };
         for shape in each {
             if *shape == Shape::Number && each.iter().any(Shape::overlaps_floats)
+                || *shape == DECIMAL && each.iter().any(is_number)
                 || self.is_wide(shape) && each.contains(&Shape::Number)
             {
                 continue;

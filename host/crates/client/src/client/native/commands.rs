@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::applied;
 use super::connection::ResponseResult;
 use super::connections::Pending;
+use super::progress::ProgressCheck;
 use super::queue::{Job, Queue};
 use crate::client::Inner;
 use crate::client::retry::{Failed, RetryState};
@@ -228,6 +229,7 @@ impl Commands {
         let mut retry = RetryState::new(&client, self.deadline(jobs));
         retry.outcome_unknown = self.resumed;
         let (mut max_jobs, mut is_first_attempt) = (jobs.len(), true);
+        let mut progress = ProgressCheck::new(&client, jobs.len());
         loop {
             match received {
                 Ok(Some(Response::Answers(answers))) => {
@@ -264,8 +266,13 @@ impl Commands {
                     // applied.
                     let outcome_unknown = retry.outcome_unknown || failed.may_have_applied();
                     retry.waits_until = self.waits_until(jobs).filter(|_| outcome_unknown);
-                    let retried = retry.wait_to_retry(at, failed).await;
-                    retried.map_err(|error| self.abort_reason(error, &retry))?;
+                    let may_wait = self.ordered && ProgressCheck::applies_to(&failed);
+                    if let Err(error) = retry.wait_to_retry(at, failed).await {
+                        if !(may_wait && progress.is_working(&self.fsm).await) {
+                            return Err(self.abort_reason(error, &retry));
+                        }
+                        retry.extend_deadline(self.deadline(jobs));
+                    }
                     if retry.is_extended {
                         self.is_extended = true;
                         complete(self.queue.close(), &queue_timeout());

@@ -13,6 +13,7 @@ mod messages;
 mod methods;
 mod model;
 mod operations;
+mod outputs;
 mod overdue;
 mod pauses;
 mod quarantines;

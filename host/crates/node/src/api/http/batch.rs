@@ -96,7 +96,7 @@ pub(super) fn one_command(body: Bytes, token: Digest) -> Result<Bytes, ApiError>
     if token == Caller::LOCAL {
         return Ok(body);
     }
-    let (mut lines, mut command) = (Lines::of(&body), Vec::new());
+    let (mut lines, mut command) = (Lines::commands(usize::MAX).with_input(&body), Vec::new());
     while let Some(line) = lines.take().map_err(request::unreadable)? {
         command.extend_from_slice(&line.bytes);
         command.extend(line.has_end.then_some(b'\n'));

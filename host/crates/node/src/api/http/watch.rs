@@ -16,7 +16,7 @@ use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use coracle_client::header;
-use coracle_contract::{Digest, MAX_TOPIC_BYTES};
+use coracle_contract::{Digest, MAX_TOPIC_BYTES, covers_topic};
 use coracle_driver::events::{Cursor, Event, Page, Start};
 use data_encoding::BASE64;
 use futures_util::{StreamExt as _, stream};
@@ -33,15 +33,18 @@ use crate::api::{ApiError, Caller, Wanted};
 /// The idle time after which a heartbeat reports the stream's position.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// The maximum number of topics per stream.
+/// The maximum number of topics and prefixes per stream.
 const MAX_TOPICS: usize = 32;
 
 /// The query parameters of a watch.
 #[derive(Debug, Default, JsonSchema)]
 #[schemars(default)]
 pub(super) struct WatchParams {
-    /// Return only events whose topic starts with this prefix. May be repeated.
+    /// Return the events on this topic and on those that follow it after a `/`. A topic that does not end in a letter
+    /// or digit, such as `key/`, is a prefix. May be repeated.
     topic: Vec<String>,
+    /// Return the events whose topic starts with this text. May be repeated.
+    prefix: Vec<String>,
     /// Resume after the event or heartbeat with this id. The `Last-Event-ID` header takes precedence.
     after: Option<String>,
     /// Start after the events that a query with this `Coracle-Index` already reflects.
@@ -53,14 +56,15 @@ impl WatchParams {
         let mut watched = Self::default();
         for (name, value) in pairs {
             let is_first = watched.after.is_none() && watched.index.is_none();
+            let count = watched.topic.len() + watched.prefix.len();
+            let fits = value.len() <= MAX_TOPIC_BYTES && count < MAX_TOPICS;
             match &*name {
-                "topic" if value.len() <= MAX_TOPIC_BYTES && watched.topic.len() < MAX_TOPICS => {
-                    watched.topic.push(value)
-                }
-                "topic" => {
+                "topic" if fits => watched.topic.push(value),
+                "prefix" if fits => watched.prefix.push(value),
+                "topic" | "prefix" => {
                     return Err(bad_request(format!(
-                        "invalid query string: expected at most {MAX_TOPICS} topics of at most {MAX_TOPIC_BYTES} \
-                         bytes"
+                        "invalid query string: expected at most {MAX_TOPICS} topics and prefixes of at most \
+                         {MAX_TOPIC_BYTES} bytes"
                     )));
                 }
                 "after" if is_first => watched.after = Some(value),
@@ -80,12 +84,19 @@ impl WatchParams {
                 }
                 _ => {
                     return Err(bad_request(format!(
-                        "unknown query parameter {name:.80?}: expected topic, after or index"
+                        "unknown query parameter {name:.80?}: expected topic, prefix, after or index"
                     )));
                 }
             }
         }
         Ok(watched)
+    }
+
+    fn selects(&self, topic: &str) -> bool {
+        let covers = |selector: &String| covers_topic(selector.as_bytes(), topic.as_bytes());
+        (self.topic.is_empty() && self.prefix.is_empty())
+            || self.topic.iter().any(covers)
+            || self.prefix.iter().any(|prefix| topic.starts_with(prefix))
     }
 }
 
@@ -93,7 +104,9 @@ impl WatchParams {
 struct Watcher {
     api: Api,
     fsm: String,
-    topics: Arc<[String]>,
+    watched: WatchParams,
+    /// The topics and prefixes. The feed, which may be on another node, treats all of them as prefixes.
+    prefixes: Arc<[String]>,
     next: Cursor,
     time: RequestTimeout,
     token: Digest,
@@ -127,7 +140,13 @@ pub(super) async fn watch(
     let watcher = Watcher {
         api,
         fsm,
-        topics: watched.topic.into(),
+        prefixes: watched
+            .topic
+            .iter()
+            .chain(&watched.prefix)
+            .cloned()
+            .collect(),
+        watched,
         next,
         time,
         token: caller.token,
@@ -166,11 +185,25 @@ async fn more(watcher: Option<Watcher>) -> Option<(Result<String, Infallible>, O
 }
 
 impl Watcher {
+    /// Returns the next selected events, or an empty page when a heartbeat is due.
     async fn page(&mut self) -> Result<Page, ApiError> {
+        let until = Instant::now() + HEARTBEAT;
+        loop {
+            let mut page = self.read(until).await?;
+            let is_idle = page.events.is_empty();
+            page.events
+                .retain(|(_, event)| self.watched.selects(&event.topic));
+            if is_idle || !page.events.is_empty() || Instant::now() >= until {
+                return Ok(page);
+            }
+        }
+    }
+
+    async fn read(&mut self, until: Instant) -> Result<Page, ApiError> {
         let wanted = Wanted {
             start: Start::After(self.next),
-            topics: Arc::clone(&self.topics),
-            until: Instant::now() + HEARTBEAT,
+            topics: Arc::clone(&self.prefixes),
+            until,
         };
         let time = RequestTimeout(HEARTBEAT + self.time.0);
         let page = self

@@ -58,7 +58,7 @@ impl Commands {
             body,
             client: Arc::clone(client),
             buffer: match format {
-                Format::Lines => Buffer::Lines(Lines::new(limit)),
+                Format::Lines => Buffer::Lines(Lines::commands(limit)),
                 Format::Packed => Buffer::Packed(Packed::new(limit)),
             },
             held: 0,
@@ -160,7 +160,7 @@ impl Commands {
             Buffer::Packed(packed) => packed.take(self.has_ended),
             Buffer::Lines(lines) => loop {
                 match lines.take().map_err(request::unreadable)? {
-                    Some(line) if line.is_blank() => {}
+                    Some(line) if line.bytes.is_empty() => {}
                     line => return Ok(line.map(|line| (line.number, line.bytes))),
                 }
             },
