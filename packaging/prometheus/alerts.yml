@@ -207,7 +207,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Fsms that have dropped messages or timers in the last hour: {{ $value }}"
+          summary: "Fsms with refused timers or failed messages: {{ $value }}"
           runbook_url: docs/operators/alerts.md#dropped-work
       # The count covers the fsms beyond metrics.max_fsms.
       - alert: CoracleLinkFailing

@@ -10,7 +10,8 @@ import { live } from "../parts/live.js";
 import { cursorPages } from "../parts/pages.js";
 import { PAGE_ROWS, table } from "../parts/table.js";
 
-/** @typedef {{timers: {due_ms: number, method: string, arguments: string, dormant: boolean}[], next?: string}} Page */
+/** @typedef {{due_ms: number, method: string, arguments: string, dormant: boolean, refused: boolean}} Timer */
+/** @typedef {{timers: Timer[], next?: string}} Page */
 
 const MAX_ARGUMENT_CHARACTERS = 1000;
 
@@ -34,7 +35,7 @@ function pendingTable({ timers }) {
     timers,
     [
       ["Due", (timer) => time(timer.due_ms)],
-      ["State", (timer) => (timer.dormant ? badge("dormant", "warn") : badge("pending"))],
+      ["State", (timer) => (timer.dormant ? badge(timer.refused ? "refused" : "dormant", "warn") : badge("pending"))],
       ["Method", (timer) => h("code", "", timer.method)],
       ["Arguments", (timer) => truncate(timer.arguments, MAX_ARGUMENT_CHARACTERS), "text"],
     ],

@@ -6,6 +6,7 @@
 
 mod bank;
 mod cuts;
+mod failed_work;
 mod fsm;
 mod hook;
 mod operations;
@@ -100,14 +101,18 @@ struct World {
 /// # Errors
 /// Returns the first violated invariant.
 pub fn run(seed: u64, print: bool) -> Result<Summary, Violation> {
-    without_panic(|| run_drawn(Random::new(seed), print))
+    // Only some seeds have failed work, so that those which have found a bug keep their steps.
+    without_panic(|| run_drawn(Random::new(seed), seed % 4 == 1, print))
 }
 
-fn run_drawn(mut random: Random, print: bool) -> Result<Summary, Violation> {
+fn run_drawn(mut random: Random, has_failed_work: bool, print: bool) -> Result<Summary, Violation> {
     let weather = StepParameters::draw(&mut random);
     let mut world = World::new(random.fork(), random.chance(700), print)?;
     for _ in 0..STEPS {
         world.take_all(&weather.steps(&mut random))?;
+        if has_failed_work && let Some(step) = failed_work::draw(&mut random) {
+            world.take(step)?;
+        }
     }
     world.calm_down()?;
     Ok(Summary {
@@ -196,6 +201,8 @@ impl World {
             Step::Link(link, resumption) => self.link(link, resumption),
             Step::Unlink(link) => self.unlink(link, true),
             Step::UnlinkIfEmpty(link) => self.unlink(link, false),
+            Step::RetryFailed(fsm) => self.retry_failed(fsm)?,
+            Step::DropFailed(link) => self.drop_failed(link)?,
             Step::Hold(fsm) => self.hold(fsm)?,
             Step::SetPaused(fsm, is_paused) => self.set_paused(fsm, is_paused)?,
             Step::Pause => self.pause(),
@@ -244,6 +251,7 @@ impl World {
         self.open_gates()?;
         for _ in 0..CALM_ROUNDS {
             self.mend_links();
+            self.clear_failed_work()?;
             self.take_all(&[Step::Round(Luck::Fine), Step::Millis(1000), Step::Stray(0)])?;
             if self.traffic.is_idle() && self.check_rest().is_ok() {
                 break;

@@ -29,6 +29,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ("host/crates/runtime/src/stage.rs", &[("memories", "memories"), ("functions", "functions")]),
     ("host/crates/node/src/output/", &[("log output that a node", "MAX_WAITING_BYTES")]),
     ("host/crates/node/src/api/http/", &[("concurrent requests on an HTTP/2", "MAX_REQUESTS")]),
+    ("host/crates/node/src/api/http/failed_work.rs", &[("ids in one request", "MAX_IDS")]),
     ("host/crates/node/src/api/native.rs", &[("concurrent requests on a native", "MAX_REQUESTS")]),
     ("host/crates/contract/src/", &[
         ("size of a schema", "MAX_SCHEMA_BYTES"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_client::{Client, ClientError};
+use coracle_client::{Client, ClientError, FailedWorkOptions};
 use coracle_contract::printable;
 use tokio::time::timeout;
 
@@ -23,18 +23,20 @@ pub(super) struct Discards {
 impl Discards {
     pub(super) async fn fetch(client: &Client, name: &str) -> Self {
         let fsm = client.fsm(name);
-        let (barrier, tables, timers, links) = tokio::join!(
+        let options = FailedWorkOptions::default();
+        let (barrier, tables, timers, links, failed) = tokio::join!(
             answer(client.barrier(name)),
             answer(fsm.tables()),
             answer(fsm.timers()),
             answer(client.links(name)),
+            answer(client.failed_work(name, &options)),
         );
         let state = match barrier {
             Some(barrier) => format!("its state up to log index {}", barrier.index),
             None => "whatever state its replicas have (the fsm did not answer)".to_owned(),
         };
         let links = links.unwrap_or_default();
-        let counts: [(u64, &str); 4] = [
+        let counts: [(u64, &str); 5] = [
             (
                 tables.iter().flatten().map(|table| table.rows).sum(),
                 "table or index row",
@@ -48,6 +50,7 @@ impl Discards {
                 links.outgoing.iter().map(|link| link.answers).sum(),
                 "pending answer",
             ),
+            (failed.map_or(0, |page| page.total), "failed call"),
         ];
         let present = counts.into_iter().filter(|(number, _)| *number > 0);
         let mut parts = vec![state];

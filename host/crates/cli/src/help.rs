@@ -20,7 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "For deploying fsms",
         &[
-            "fsm", "upgrade", "plugin", "snapshot", "table", "timers", "log", "replay",
+            "fsm", "upgrade", "plugin", "snapshot", "table", "timers", "failed", "log", "replay",
         ],
     ),
     (

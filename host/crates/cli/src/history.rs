@@ -186,12 +186,12 @@ fn find_start<'a>(
     let mut has_left = false;
     for entry in entries {
         match body(entry) {
-            Some(Body::Create(spec) | Body::Activate(spec))
-                if spec.plugin.0 != current_plugin.0 =>
-            {
-                has_left = true
+            Some(
+                Body::Create(spec) | Body::Activate(spec) | Body::ActivateDroppingTimers(spec),
+            ) if spec.plugin.0 != current_plugin.0 => has_left = true,
+            Some(Body::Activate(_) | Body::ActivateDroppingTimers(_)) if has_left => {
+                (after, has_left) = (entry.index, false)
             }
-            Some(Body::Activate(_)) if has_left => (after, has_left) = (entry.index, false),
             Some(Body::Rollback(_)) => after = entry.index,
             Some(body) if body.restored_upload().is_some() => after = entry.index,
             _ => {}
@@ -220,6 +220,7 @@ pub(super) fn prepare_for_replay(entry: &Entry, plugin: Option<Digest>) -> Entry
     match body(entry) {
         Some(
             Body::Activate(MachineSpec { plugin: target, .. })
+            | Body::ActivateDroppingTimers(MachineSpec { plugin: target, .. })
             | Body::Migration(MigrationEntry::Step { plugin: target, .. }),
         ) if Some(target) != plugin => Entry {
             kind: EntryKind::Noop,

@@ -25,6 +25,7 @@ mod discovery;
 mod display;
 mod events;
 mod exact;
+mod failed;
 mod failure;
 mod feature;
 mod fsm;
@@ -247,6 +248,9 @@ enum Command {
     Table(table::Table),
     /// List the pending timers of an fsm
     Timers(timers::Timers),
+    /// List, retry or drop the timers and messages that have not succeeded
+    #[command(subcommand)]
+    Failed(failed::Failed),
     /// Replay an fsm's log with another build of its plugin, and compare the outcomes
     Replay(replay::Replay),
     /// Recover a cluster that has permanently lost the majority of its nodes
@@ -486,6 +490,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Log(command) => command.run(global).await,
         Command::Table(command) => command.run(global).await,
         Command::Timers(command) => command.run(global).await,
+        Command::Failed(command) => command.run(global).await,
         Command::Replay(command) => command.run(global).await,
         Command::Recover(command) => command.run(global),
         Command::Leader(command) => command.run(global).await,

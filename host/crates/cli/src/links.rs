@@ -57,10 +57,11 @@ pub(super) struct Link {
     /// Send the queued messages of a held link, even if some may be applied twice
     #[arg(long, conflicts_with = "give_up")]
     resend: bool,
-    /// Discard the queued messages and resume the link; the sender receives the outcome `unknown` for each
+    /// Stop delivering the queued messages and resume the link; each gets the outcome `unknown`
     #[arg(long)]
     give_up: bool,
-    /// Retry queued messages and dormant answers (whose callback failed) now, without changing the link
+    /// Retry queued messages, refused and failed messages, and dormant answers (whose callback failed) now, without
+    /// changing the link
     #[arg(long, conflicts_with_all = CHANGES)]
     retry: bool,
     /// Discard dormant answers (whose callback failed), so that their callbacks never run; the link does not change

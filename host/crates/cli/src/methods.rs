@@ -100,10 +100,11 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
             timers.dormant
         );
     }
+    text += &format!("; `coracle failed list {fsm}` shows the timers that are kept");
     Some(printable(&text).into_owned())
 }
 
-/// Returns the timer methods of `old` whose pending timers may be incompatible with `new`.
+/// Returns the timer methods of `old` whose arguments `new` may reject. A method that `new` lacks has no timers left.
 pub(super) fn incompatible_timers<'a>(
     old: &'a Schema,
     new: &Schema,
@@ -113,14 +114,14 @@ pub(super) fn incompatible_timers<'a>(
     });
     let incompatible_timers = own.filter(|old| {
         let new = new.method(old.name.as_bytes());
-        !new.is_some_and(|new| accepts_calls_of(new, old))
+        new.is_some_and(|new| new.kind != MethodKind::Query && !accepts_calls_of(new, old))
     });
     incompatible_timers.map(|method| &*method.name)
 }
 
 fn accepts_calls_of(new: &Method, old: &Method) -> bool {
     let (Some(wanted), Some(given)) = (&new.params, &old.params) else {
-        return new.kind != MethodKind::Query;
+        return true;
     };
     let is_known = given.iter().all(|old| {
         let mut same = wanted.iter().filter(|parameter| parameter.name == old.name);
@@ -134,7 +135,7 @@ fn accepts_calls_of(new: &Method, old: &Method) -> bool {
             .iter()
             .any(|parameter| parameter.name == new.name && !parameter.optional)
     });
-    new.kind != MethodKind::Query && is_known && is_given
+    is_known && is_given
 }
 
 /// Whether this is the parameter of a callback that the host fills. Each SDK describes its type differently.
@@ -197,7 +198,7 @@ mod tests {
                 true,
             ),
             (schema("expire", r#"{"name":"hold"}"#), true),
-            (schema("end", id), true),
+            (schema("end", id), false),
         ] {
             assert_eq!(
                 incompatible_timers(&old, &new).next(),

@@ -8,7 +8,8 @@ use super::{Failure, Global, console};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Timers are listed in firing order. A dormant timer has failed, and is retried after an upgrade, after a change
-of limits, or when its link has queue space. Long arguments are shortened, except with `-o json`.
+of limits, or when its link has queue space. A refused timer waits for `coracle failed retry`. Long arguments
+are shortened, except with `-o json`.
 
 Example:
   coracle timers billing --limit 10")]
@@ -38,7 +39,11 @@ impl Timers {
                 .to_vec(),
         ];
         for timer in page.timers {
-            let state = if timer.dormant { "dormant" } else { "pending" };
+            let state = match (timer.refused, timer.dormant) {
+                (true, _) => "refused",
+                (false, true) => "dormant",
+                (false, false) => "pending",
+            };
             lines.push(vec![
                 format_timestamp(timer.due_ms / 1000),
                 state.to_owned(),

@@ -12,6 +12,7 @@ mod decode;
 mod destinations;
 pub(crate) mod events;
 mod exact;
+mod failed_work;
 mod history;
 mod https;
 mod inspection;

@@ -93,8 +93,11 @@ pub struct PendingTimer {
     pub method: String,
     /// The text of the arguments, which SDKs write as JSON.
     pub arguments: String,
-    /// Whether the timer has failed and waits for an upgrade, new limits or space in a link's queue.
+    /// Whether the timer has not succeeded, and waits for an upgrade, new limits, space in a link's queue or a retry.
     pub dormant: bool,
+    /// Whether the timer's method has refused or waited. Such a dormant timer fires again only on request.
+    #[serde(default)]
+    pub refused: bool,
 }
 
 /// Response to `GET /v1/fsms/{fsm}/timers/pending`.

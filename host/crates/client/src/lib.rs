@@ -50,6 +50,7 @@ mod error;
 mod event;
 mod exact;
 mod expected;
+mod failed_work;
 mod former;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/client.rs"]
@@ -103,6 +104,9 @@ pub use error::{AttemptError, ClientError};
 pub use event::{Event, EventFilter, EventKind, Happening, InvalidKind};
 pub use exact::Exact;
 pub use expected::Expected;
+pub use failed_work::{
+    FailedWork, FailedWorkChanged, FailedWorkOptions, FailedWorkPage, FailedWorkSelection,
+};
 #[allow(
     deprecated,
     reason = "exported for compatibility with earlier releases"

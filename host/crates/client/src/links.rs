@@ -128,6 +128,9 @@ pub struct OutgoingLink {
     pub answers: u64,
     /// The number of answers whose callback has failed. These are included in `answers`.
     pub dormant_answers: u64,
+    /// The number of messages without a callback that are kept because their outcome was not `ok`.
+    #[serde(default)]
+    pub failed_messages: u64,
 }
 
 /// The end of a link whose fsm is paused.

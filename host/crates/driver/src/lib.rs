@@ -12,6 +12,7 @@ pub mod directory;
 mod disk;
 pub mod divergence;
 pub mod events;
+pub mod failed_work;
 pub mod features;
 pub mod fsm;
 mod hasher;

@@ -7,6 +7,7 @@
 //! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 mod entry;
+mod failed;
 mod fences;
 #[cfg(test)]
 pub(crate) mod golden;
@@ -20,6 +21,7 @@ mod table;
 mod turns;
 
 pub use self::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender, Span};
+pub use self::failed::{FailedMessage, FailedMessages, FailedTotals};
 pub use self::incoming::Incoming;
 pub(crate) use self::incoming::{Admission, Rejection};
 pub(crate) use self::outgoing::Settlement;

@@ -9,11 +9,13 @@
 //! run:               commands u32 | session [16] | since u64 | first u64 | acknowledged u64 | strict u8
 //! frame:             see `coracle_contract::write_commands`
 //! Create, Activate:  a MachineSpec in postcard
+//! ActivateDroppingTimers: like Activate
 //! Checkpoint, Export, Retire, Rewind, RewindWithHooks, Start: nothing
 //! CreateFrom:        digest of the image [32] and a MachineSpec, in postcard | u8 1 if it fills indexes
 //! Delivery:          a DeliveryHeader in postcard | frame           the messages of a link, which are commands
 //! PriorityDelivery:  like Delivery
 //! Link:              a LinkEntry in postcard
+//! FailedWork:        a FailedWorkEntry in postcard
 //! Migration:         a MigrationEntry in postcard
 //! Operation:         an OperationEntry in postcard | u8 1 if its restore pauses the fsm
 //! SetPaused:         u8 1 to pause, or nothing to resume
@@ -46,6 +48,7 @@ use coracle_proto::{Entry, EntryKind, Index, NodeId};
 
 pub use self::error::PayloadError;
 use self::reader::Reader;
+use crate::failed_work::FailedWorkEntry;
 use crate::links::{DeliveryHeader, LinkEntry};
 use crate::migration::MigrationEntry;
 use crate::operations::{OperationAction, OperationEntry, Preparation};
@@ -96,6 +99,8 @@ const OPERATION: u8 = 20;
 const RECOVERY: u8 = 21;
 const PRIORITY_DELIVERY: u8 = 22;
 const SET_PAUSED: u8 = 23;
+const FAILED_WORK: u8 = 24;
+const ACTIVATE_DROPPING_TIMERS: u8 = 25;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -217,6 +222,11 @@ pub enum Body {
     Recovery(RecoveryEntry),
     /// Pause or resume the fsm. Requires the cluster version 0.5.
     SetPaused(bool),
+    /// Retry or drop failed timers and messages. Requires the cluster version 0.5.
+    FailedWork(FailedWorkEntry),
+    /// Like [`Activate`](Self::Activate), and drop the timers whose method the new plugin lacks. Requires the cluster
+    /// version 0.5.
+    ActivateDroppingTimers(MachineSpec),
 }
 
 impl Body {
@@ -554,6 +564,8 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Recovery(_) => RECOVERY,
         Body::Create(_) => CREATE,
         Body::Activate(_) => ACTIVATE,
+        Body::ActivateDroppingTimers(_) => ACTIVATE_DROPPING_TIMERS,
+        Body::FailedWork(_) => FAILED_WORK,
         Body::Checkpoint => CHECKPOINT,
         Body::Epoch(_) => EPOCH,
         Body::Retire => RETIRE,
@@ -573,7 +585,10 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
     put_head(&mut out, kind, time, seed);
     match body {
         Body::Commands(batch) => put_batch(&mut out, batch),
-        Body::Create(spec) | Body::Activate(spec) => put_record(&mut out, spec),
+        Body::Create(spec) | Body::Activate(spec) | Body::ActivateDroppingTimers(spec) => {
+            put_record(&mut out, spec)
+        }
+        Body::FailedWork(entry) => put_record(&mut out, entry),
         Body::Rollback(rollback) => put_record(&mut out, rollback),
         Body::CreateFrom { image, spec, .. } => put_record(&mut out, &(image, spec)),
         Body::Link(entry) => put_record(&mut out, entry),
@@ -662,7 +677,7 @@ pub fn rewinds(payload: &[u8]) -> bool {
 pub(crate) fn brings_plugin(payload: &[u8]) -> bool {
     matches!(
         payload.first(),
-        Some(&(CREATE | CREATE_FROM | ACTIVATE | ROLLBACK | OPERATION))
+        Some(&(CREATE | CREATE_FROM | ACTIVATE | ACTIVATE_DROPPING_TIMERS | ROLLBACK | OPERATION))
     )
 }
 
@@ -670,7 +685,7 @@ pub(crate) fn brings_plugin(payload: &[u8]) -> bool {
 pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
     let mut reader = Reader::new(payload);
     match reader.head().ok()?.0 {
-        CREATE | ACTIVATE => {
+        CREATE | ACTIVATE | ACTIVATE_DROPPING_TIMERS => {
             let plugin = reader.record::<MachineSpec>().ok()?.plugin;
             (plugin != MachineSpec::NATIVE).then_some(Attachment::Plugin(plugin))
         }
@@ -708,6 +723,8 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         COMMANDS => Body::Commands(batch(payload, &mut reader)?),
         CREATE => Body::Create(reader.record()?),
         ACTIVATE => Body::Activate(reader.record()?),
+        ACTIVATE_DROPPING_TIMERS => Body::ActivateDroppingTimers(reader.record()?),
+        FAILED_WORK => Body::FailedWork(reader.record()?),
         CHECKPOINT => Body::Checkpoint,
         EXPORT => Body::Export,
         REWIND => Body::Rewind,

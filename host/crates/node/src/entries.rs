@@ -1,6 +1,7 @@
 //! Describes log entries for the command line and the console.
 
 use coracle_contract::{Digest, Limits, MessageOutcome, printable};
+use coracle_driver::failed_work::WorkAction;
 use coracle_driver::links::{LinkEntry, Resumption, Sender};
 use coracle_driver::migration::MigrationEntry;
 use coracle_driver::operations::{OperationAction, OperationEntry, Preparation};
@@ -80,6 +81,14 @@ fn describe_body(body: Body) -> Content {
             short(&spec.plugin),
             non_default_limits(&spec.limits)
         ),
+        Body::ActivateDroppingTimers(spec) => format!(
+            "(request to activate plugin {}, and to drop the timers whose method it lacks)",
+            short(&spec.plugin)
+        ),
+        Body::FailedWork(entry) => match entry.action {
+            WorkAction::Retry { .. } => "(failed work is retried)".into(),
+            WorkAction::Drop => "(failed work is dropped)".into(),
+        },
         Body::Checkpoint => "(snapshot)".into(),
         Body::Export => "(snapshot, for an export)".into(),
         Body::Epoch(epoch) => format!("(snapshot, then switch to engine epoch {epoch})"),

@@ -7,6 +7,7 @@ use coracle_driver::directory::{
     MoveReason, NewFsm, NewNode, NodeRole, Placement, PlacementStep, Plugin, Refusal, ReplicaRule,
     Role, Scope,
 };
+use coracle_driver::failed_work::{FailedWorkEntry, WorkAction, WorkSelection};
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::migration::MigrationEntry;
 use coracle_driver::operations::{OperationAction, OperationEntry, Preparation};
@@ -58,6 +59,15 @@ fn payloads() -> Vec<Vec<u8>> {
         },
         Body::Start,
         Body::SetPaused(true),
+        Body::ActivateDroppingTimers(spec()),
+        Body::FailedWork(FailedWorkEntry {
+            action: WorkAction::Drop,
+            selection: WorkSelection {
+                ids: ["msg_1".into()].into(),
+                link: Some("out".into()),
+                method: None,
+            },
+        }),
         Body::Epoch(2),
         Body::Retire,
         Body::Restore {

@@ -1,5 +1,6 @@
 //! Tests links and webhooks on real nodes, using the balances of the `teller` plugin.
 
+mod failed_work;
 mod hooks;
 mod pauses;
 mod queues;

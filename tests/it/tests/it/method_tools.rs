@@ -159,8 +159,9 @@ fn an_upgrade_warns_of_timers_whose_method_is_gone_and_a_client_is_written_from_
     ]);
     let upgraded = cluster.coracle(&["upgrade", "locks", text(&renamed)]);
     let said = String::from_utf8(upgraded.stderr).unwrap();
-    assert!(upgraded.status.success(), "{said}");
-    assert_has(&said, &["warning: the timer method `expire` was removed"]);
+    assert!(!upgraded.status.success(), "{said}");
+    assert_has(&said, &["it has no method `expire`", "--drop-timers"]);
+    cluster.coracle_ok(&["upgrade", "locks", text(&renamed), "--drop-timers"]);
 
     let asked = ["client", "locks", "--lang", "python"];
     let read = cluster.coracle_ok(&[&asked[..], &["--schema", text(&renamed)]].concat());

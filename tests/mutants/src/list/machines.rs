@@ -78,7 +78,7 @@ macro_rules! mutants_with_machines {
         TimerComesAgain "timer-comes-again"
             "A timer stays after it has fired."
             "host/crates/driver/src/fsm/host_state.rs":
-                "self.timers.fired(command, *due, outcome, stays_dormant)" => "()"
+                "self.timers.fired(command, *due, outcome, is_kept)" => "()"
         CancelIgnored "cancel-ignored"
             "A timer that was cancelled comes."
             "host/crates/driver/src/fsm/host_state.rs":

@@ -165,7 +165,7 @@ impl ExactlyOnce {
                 }
                 return Ok((self.runs && is_plain).then_some(fates));
             }
-            Body::Activate(_) => self.upgrades += 1,
+            Body::Activate(_) | Body::ActivateDroppingTimers(_) => self.upgrades += 1,
             Body::Restore { image, .. } if self.runs && !self.skipped.contains(&entry.index) => {
                 let state = images.get(&image).cloned();
                 let state = state.ok_or_else(|| Violation {
@@ -190,6 +190,7 @@ impl ExactlyOnce {
             | Body::Start
             | Body::SetPaused(_)
             | Body::Link(_)
+            | Body::FailedWork(_)
             | Body::Epoch(_)
             | Body::Restore { .. }
             | Body::Skip { .. } => {}

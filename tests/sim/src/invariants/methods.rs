@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::payload::{Batch, Body, decode};
 use coracle_driver::task::Outcome;
+use coracle_driver::version::ClusterVersion;
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, ReplicaId};
 
 use super::freeze::Freeze;
@@ -52,6 +53,7 @@ pub(crate) struct MethodModel {
     /// The machine's spec. `None` before the fsm is created and after it is retired.
     spec: Option<MachineSpec>,
     time: u64,
+    version: ClusterVersion,
     members: Configuration,
     state: State,
     /// The cached totals and the rows that they were computed from. Most entries change no rows.
@@ -92,6 +94,7 @@ struct Tables {
     pending: u64,
     next: Option<u64>,
     dormant: u64,
+    refused: u64,
     failed: u64,
     events: u64,
     event_bytes: u64,
@@ -175,6 +178,7 @@ impl MethodModel {
         } else if entry.kind == EntryKind::Normal
             && let Ok(payload) = decode(&entry.payload)
         {
+            self.version = self.version.max(payload.version());
             let is_rewind = matches!(payload.body, Body::Rewind | Body::RewindWithHooks);
             self.time = payload.time.max(if is_rewind { 0 } else { self.time });
             if let Some(body) = self.freeze.translate(payload.body, &mut self.time) {
@@ -186,10 +190,17 @@ impl MethodModel {
         }
         if let Some(spec) = &self.spec {
             let pending = self.state.pending().count();
+            let refused = self
+                .state
+                .timers
+                .iter()
+                .filter(|timer| timer.is_refused)
+                .count();
             let tables = Tables {
                 pending: pending as u64,
                 next: self.state.pending().next().map(|timer| timer.ready),
-                dormant: (self.state.timers.len() - pending) as u64,
+                dormant: (self.state.timers.len() - pending - refused) as u64,
+                refused: refused as u64,
                 failed: self.failed,
                 events: self.events.len() as u64,
                 event_bytes: spec.limits.event_bytes,
@@ -260,7 +271,7 @@ impl MethodModel {
     fn go_on(&mut self, index: Index, spec: MachineSpec) {
         self.begin(spec);
         self.state.forget_dormant_members();
-        (self.state.timers.iter_mut()).for_each(|timer| timer.is_dormant = false);
+        (self.state.timers.iter_mut()).for_each(|timer| timer.is_dormant = timer.is_refused);
         self.failed = 0;
         self.stirs.push(index);
     }
@@ -335,7 +346,14 @@ impl MethodModel {
             }
             undone += usize::from(is_undone);
             self.failed += u64::from(!matches!(outcome, None | Some(Outcome::Ok(_))));
-            if let Some(Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped) = outcome {
+            // From the cluster version 0.5 on, no timer disappears unless it has succeeded.
+            timer.is_refused = self.version >= ClusterVersion::V0_5
+                && matches!(outcome, Some(Outcome::Refused(_) | Outcome::NotYet(_)));
+            let has_no_result = matches!(
+                outcome,
+                Some(Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped)
+            );
+            if has_no_result || timer.is_refused {
                 timer.is_dormant = true;
                 self.state.insert(timer);
             }

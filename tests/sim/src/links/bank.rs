@@ -24,6 +24,10 @@ pub(super) struct Book {
     /// For each link, the position in the sender's order of the last transfer received.
     last_got: BTreeMap<usize, usize>,
     answers: BTreeMap<u64, MessageOutcome>,
+    /// The transfers that were sent without a callback.
+    pub(super) unanswered: BTreeSet<u64>,
+    /// The failed transfers that an operator has dropped.
+    pub(super) dropped: BTreeSet<u64>,
     /// The topics on which a client was told to wait, until their next event.
     pub(super) awaited: BTreeSet<String>,
 }
@@ -40,7 +44,7 @@ pub(super) struct Bank {
 
 impl Book {
     pub(super) fn awaits_answers(&self) -> bool {
-        self.answers.len() < self.sent.len()
+        self.answers.len() + self.unanswered.len() < self.sent.len()
     }
 
     /// Checks that a transfer which arrives somewhere was sent there by this fsm, and was not refunded.
@@ -88,9 +92,32 @@ impl Bank {
             LINKS[link].name
         );
         match kind {
+            Kind::Unanswered => {
+                let there = if amount.is_multiple_of(4) {
+                    "trap"
+                } else {
+                    "get gate"
+                };
+                format!(
+                    "add money -{amount};emit sent {amount};send {} (emit got {amount};add money {amount};{there})",
+                    LINKS[link].name
+                )
+            }
+            Kind::GatedTimer => format!(
+                "emit timed {amount};after 1 get gate,{}",
+                send.replace(';', ",")
+            ),
             Kind::Undone => format!("{send};refuse"),
             Kind::Timed => format!("emit timed {amount};after 1 {}", send.replace(';', ",")),
             _ => send,
+        }
+    }
+
+    /// Returns true if the receiver of a transfer has applied it.
+    pub(super) fn has_arrived(&self, amount: u64) -> bool {
+        match LINKS[self.transfers[&amount].0].to {
+            Some(receiver) => self.books[receiver].got.contains(&amount),
+            None => self.server.has_taken(amount),
         }
     }
 
@@ -125,6 +152,9 @@ impl Bank {
     }
 
     fn send(&mut self, fsm: usize, amount: u64) -> Check {
+        if self.transfers[&amount].1 == Kind::Unanswered {
+            self.books[fsm].unanswered.insert(amount);
+        }
         let sent = &mut self.books[fsm].sent;
         let is_new = sent.insert(amount, sent.len()).is_none();
         let may_leave = is_new && self.transfers[&amount].1 != Kind::Undone;
@@ -142,6 +172,10 @@ impl Bank {
             "a message is applied at most once",
             amount,
         )?;
+        // A retry moves a message to the end of its queue.
+        if self.transfers[&amount].1 == Kind::Unanswered {
+            return Ok(());
+        }
         let last = book.last_got.insert(link, place.unwrap_or_default());
         rule(last < place, "messages keep their order", amount)
     }
@@ -164,7 +198,11 @@ impl Bank {
             MessageOutcome::Ok => is_applied,
             MessageOutcome::Unknown => is_forced,
             MessageOutcome::Refused | MessageOutcome::Failed => {
-                !is_applied && !matches!(kind, Kind::Plain | Kind::Timed | Kind::Followed)
+                !is_applied
+                    && !matches!(
+                        kind,
+                        Kind::Plain | Kind::Timed | Kind::GatedTimer | Kind::Followed
+                    )
             }
         };
         rule(is_true, "an answer is true", amount)
@@ -215,7 +253,7 @@ impl Bank {
         for book in &self.books {
             for amount in book.timed.iter().chain(book.sent.keys()) {
                 rule(
-                    book.answers.contains_key(amount),
+                    book.answers.contains_key(amount) || book.unanswered.contains(amount),
                     "each message is sent and answered",
                     *amount,
                 )?;

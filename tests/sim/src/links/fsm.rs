@@ -7,7 +7,7 @@ use coracle_contract::{Digest, MachineSpec};
 use coracle_doubles::kv::DEAF_PLUGIN;
 use coracle_driver::events::Start;
 use coracle_driver::links::{LinkView, MESSAGE_OVERHEAD, OutboxRelay};
-use coracle_driver::payload::{Body, encode_commands, encode_host};
+use coracle_driver::payload::{Body, encode_commands, encode_host, stamp};
 use coracle_driver::task::{Answer, Command, Outcome, Task, WaiterId};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, Term};
 
@@ -215,6 +215,10 @@ impl World {
             ),
             Proposed::Host(body, _) => (EntryKind::Normal, encode_host(self.now, seed, body), 1),
         };
+        let payload = match kind {
+            EntryKind::Normal => stamp(&payload, self.now),
+            _ => payload,
+        };
         let (term, index) = (it.term, it.last() + 1);
         self.trace.note(self.now, (fsm, &payload), || {
             format!("fsm {fsm} commits {index} in term {term}: {proposed:?}")
@@ -241,6 +245,7 @@ impl World {
         }
         self.check_pause(fsm, index)?;
         self.check_entry(fsm, index)?;
+        self.check_unanswered(fsm)?;
         self.follow_commit(fsm)
     }
 

@@ -28,7 +28,12 @@ struct Charge {
 
 /// Returns the first amount in a message.
 pub(super) fn amount_of(message: &Queued) -> u64 {
-    let command = String::from_utf8_lossy(&message.command);
+    amount_in(&message.command)
+}
+
+/// Returns the first amount in the command of a message.
+pub(super) fn amount_in(command: &[u8]) -> u64 {
+    let command = String::from_utf8_lossy(command);
     let amount = command.split([' ', ';']).find_map(|word| word.parse().ok());
     amount.expect("invariant: each message is a transfer")
 }
@@ -75,6 +80,12 @@ impl Server {
     pub(super) fn time_out(&mut self, amount: u64) -> Attempt {
         self.charges.entry(amount).or_default().is_in_doubt = true;
         Attempt::Lost("timed out".into())
+    }
+
+    pub(super) fn has_taken(&self, amount: u64) -> bool {
+        self.charges
+            .get(&amount)
+            .is_some_and(|charge| charge.is_taken)
     }
 
     pub(super) fn has_decided(&self, amount: u64) -> bool {

@@ -45,6 +45,10 @@ pub enum Step {
     /// An operator removes a link and gives up its backlog.
     Unlink(usize),
     UnlinkIfEmpty(usize),
+    /// An operator retries the failed work of an fsm.
+    RetryFailed(usize),
+    /// An operator drops the failed messages of a link.
+    DropFailed(usize),
     /// All links of an fsm are held, although it has lost nothing.
     Hold(usize),
     /// An operator pauses or resumes an fsm.
@@ -75,6 +79,10 @@ pub enum Kind {
     Relayed,
     /// The callback sends another transfer.
     Followed,
+    /// The message has no callback. Its receiver needs an open gate, or traps.
+    Unanswered,
+    /// A timer sends it, and refuses while the sender's gate is closed.
+    GatedTimer,
 }
 
 /// The delivery outcome of an action or a reply.

@@ -128,6 +128,13 @@ impl World {
         {
             self.count("replica with a dormant timer");
         }
+        if status
+            .tables
+            .as_ref()
+            .is_some_and(|tables| tables.timers.refused > 0)
+        {
+            self.count("replica with a refused timer");
+        }
         if status.rows.is_some() {
             self.count("replica with rows");
         }

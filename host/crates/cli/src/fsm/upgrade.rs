@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use coracle_client::{Checked, Client, Code, DigestHex, Probation, Upgraded};
+use coracle_client::{Checked, Client, ClientError, Code, DigestHex, Probation, Upgraded};
 use coracle_contract::printable;
 
 use super::{resolve, unchanged};
@@ -36,11 +36,14 @@ pub(crate) struct Upgrade {
     #[arg(required_unless_present = "cancel")]
     plugin: Option<PathBuf>,
     /// Cancel the upgrade or code rollback that is converting tables
-    #[arg(long, conflicts_with_all = ["plugin", "force", "plan", "probation"])]
+    #[arg(long, conflicts_with_all = ["plugin", "force", "plan", "probation", "drop_timers"])]
     cancel: bool,
     /// Skip the dry run on a copy of the state
     #[arg(long)]
     force: bool,
+    /// Drop the timers whose method the new plugin lacks, instead of refusing the upgrade
+    #[arg(long, conflicts_with_all = ["plan", "probation"])]
+    drop_timers: bool,
     /// Only show what would change: methods, fields, use of limits, and the answers to the latest commands
     #[arg(long, conflicts_with_all = ["force", "probation"])]
     plan: bool,
@@ -94,7 +97,17 @@ impl Upgrade {
         if self.probation.is_some() {
             warn_about_probation(&client, &self.fsm, plugin).await;
         }
-        let upgrade = upgrade_with(&client, &self.fsm, plugin, self.force, self.probation());
+        let upgrade = async {
+            match self.drop_timers {
+                true => {
+                    let request = client.upgrade_dropping_timers(&self.fsm, plugin, self.force);
+                    follow(&client, &self.fsm, request).await
+                }
+                false => {
+                    upgrade_with(&client, &self.fsm, plugin, self.force, self.probation()).await
+                }
+            }
+        };
         let upgraded = with_warnings(&client, &self.fsm, running, upgrade).await?;
         if self.probation.is_some() && running != Some(plugin) {
             console::message(&format!(
@@ -157,7 +170,7 @@ pub(super) async fn with_warnings(
     {
         for name in methods::incompatible_timers(&old, &new) {
             console::message(&format!(
-                "warning: the timer method `{name}` was removed or takes different arguments. Its existing \
+                "warning: the timer method `{name}` takes different arguments now. Its existing \
                  timers may fail and stay dormant until you upgrade to a plugin that accepts their arguments; \
                  see `coracle status`"
             ));
@@ -185,27 +198,27 @@ pub(super) async fn upgrade_with(
     force: bool,
     probation: Option<Probation>,
 ) -> Result<Checked<Upgraded>, Failure> {
+    match probation {
+        Some(terms) => {
+            follow(
+                client,
+                fsm,
+                client.upgrade_on_probation(fsm, digest, &terms),
+            )
+            .await
+        }
+        None => follow(client, fsm, client.upgrade_checked(fsm, digest, force)).await,
+    }
+}
+
+/// Shows the progress of an upgrade, and warns about the checks that it has missed.
+async fn follow(
+    client: &Client,
+    fsm: &str,
+    request: impl Future<Output = Result<Checked<Upgraded>, ClientError>>,
+) -> Result<Checked<Upgraded>, Failure> {
     let label = format!("upgrading {fsm}");
-    let upgraded = match probation {
-        Some(probation) => {
-            upgrade_status::during(
-                client,
-                fsm,
-                &label,
-                client.upgrade_on_probation(fsm, digest, &probation),
-            )
-            .await?
-        }
-        None => {
-            upgrade_status::during(
-                client,
-                fsm,
-                &label,
-                client.upgrade_checked(fsm, digest, force),
-            )
-            .await?
-        }
-    };
+    let upgraded = upgrade_status::during(client, fsm, &label, request).await?;
     if let Some(why) = &upgraded.done.unsaved {
         let why = console::printable_lines(why, "  ");
         console::message(&format!(

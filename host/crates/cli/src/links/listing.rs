@@ -140,6 +140,9 @@ fn outgoing_notes(fsm: &str, link: &OutgoingLink) -> Vec<String> {
             format!("has dormant answers (their callback failed): {dormant}; `coracle fsm link {fsm} {name} \
                  --retry` retries them")
         }),
+        (link.failed_messages > 0).then(|| {
+            format!("has failed messages: {}; `coracle failed list {fsm}` shows them", link.failed_messages)
+        }),
     ];
     let warnings = warnings.into_iter().flatten();
     let warnings = warnings.map(|warning| format!("warning: link {name} of {fsm} {warning}"));

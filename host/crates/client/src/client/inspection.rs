@@ -79,7 +79,7 @@ fn table_path(fsm: &str, table: &str) -> Result<String, ClientError> {
     fsm_path(fsm, &format!("/tables/{}", percent_encode(table)))
 }
 
-fn parameter(name: &str, value: Option<impl ToString>) -> String {
+pub(super) fn parameter(name: &str, value: Option<impl ToString>) -> String {
     value.map_or_else(String::new, |value| {
         format!("&{name}={}", percent_encode(&value.to_string()))
     })

@@ -70,7 +70,8 @@ impl Client {
         self.change_link(Method::DELETE, path).await
     }
 
-    /// Immediately retries a link's pending messages and its dormant answers, whose callbacks have failed.
+    /// Immediately retries a link's pending messages and its dormant answers, whose callbacks have failed. Also
+    /// sends its failed messages again, except those with the outcome `unknown`.
     ///
     /// # Errors
     ///

@@ -25,6 +25,23 @@ impl Client {
             .await
     }
 
+    /// Like [`upgrade_checked`](Self::upgrade_checked), and drops the timers whose method the new plugin lacks. Any
+    /// other upgrade is refused if it removes the method of a timer.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn upgrade_dropping_timers(
+        &self,
+        name: &str,
+        plugin: DigestHex,
+        force: bool,
+    ) -> Result<Checked<Upgraded>, ClientError> {
+        let path = path_with_force(name, "/upgrade", force)?;
+        let body = serde_json::json!({ "plugin": plugin, "drop_timers": true });
+        self.send_upgrade(name, plugin, path, &body).await
+    }
+
     /// Performs an [`export`](Self::export), and also returns whether the state was verified. `force` skips the
     /// verification.
     ///

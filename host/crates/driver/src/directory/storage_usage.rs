@@ -44,7 +44,7 @@ pub struct StorageUsage {
 pub struct QueueUsage {
     /// The size up to which commands can fill the queue while it is held.
     pub size: u64,
-    /// The bytes of its messages and pending answers.
+    /// The bytes of its queued messages, failed messages and pending answers.
     pub stored: u64,
 }
 
@@ -68,7 +68,9 @@ impl QueueUsage {
             .answers
             .iter()
             .map(|(link, answers)| (link, 0, answers.bytes));
-        for (link, size, stored) in outgoing.chain(answers) {
+        let failed = view.links.failed().totals();
+        let failed = failed.map(|(link, failed)| (link, 0, failed.bytes));
+        for (link, size, stored) in outgoing.chain(answers).chain(failed) {
             let is_listed = is_link_name(link)
                 && (queues.len() < MAX_LISTED_LINKS || queues.contains_key(link));
             let usage = queues

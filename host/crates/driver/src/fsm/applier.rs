@@ -241,7 +241,6 @@ impl Applier {
             failures: replicated.failures(),
             totals: Totals {
                 beginnings: guest.histories_begun(),
-                last_drop: replicated.last_drop(),
                 key_bytes: replicated.archive().rows().bytes(),
                 ..replicated.stats().report(self.totals)
             },
@@ -464,15 +463,6 @@ impl Applier {
         self.totals.count(&result.verdicts);
         self.totals.fuel += fuel + self.guest.take_conversion_fuel();
         self.totals.time = time;
-        let dropped = self
-            .replicated
-            .host_state_mut()
-            .map(HostState::take_dropped);
-        for work in dropped.unwrap_or_default() {
-            self.replicated.record_drop(time);
-            self.totals.count_dropped(time, &work);
-            self.guest.published().publish_dropped(time, work);
-        }
         if link.is_checkpoint() {
             self.totals.failed_at_snapshot = self.totals.failed;
         }
@@ -529,6 +519,7 @@ impl Applier {
                 self.checkpoint(position, environment, outbox).apply(body)?
             }
             Body::Activate(MachineSpec { plugin, .. })
+            | Body::ActivateDroppingTimers(MachineSpec { plugin, .. })
             | Body::Rollback(Rollback { plugin, .. }) => {
                 self.switch_plugin(position, environment, (body, *plugin), outbox)?
             }
@@ -554,7 +545,11 @@ impl Applier {
                 .replicated
                 .set_paused(*is_paused, environment.time)
                 .into(),
-            Body::Skip { index } => self.finish_skip(position, environment.time, *index).into(),
+            Body::FailedWork(entry) => self
+                .replicated
+                .change_failed_work(environment, entry)
+                .into(),
+            Body::Skip { index } => self.finish_skip(position, *index).into(),
             // `environment` has already moved the time back.
             Body::Rewind => Verdict::DONE.into(),
         };

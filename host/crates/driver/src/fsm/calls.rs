@@ -151,6 +151,7 @@ impl CallApplier<'_> {
                 members,
                 selection,
                 originally_fired,
+                self.replicated.version(),
             )?
         };
         *self.has_chained |= effects.has_overdue();
@@ -199,8 +200,10 @@ impl CallApplier<'_> {
             _ => None,
         };
         let was_full = closed.is_some_and(|queue| queue.is_full);
+        let version = self.replicated.version();
         let host_state = self.replicated.host_state_mut();
-        let outcome = host_state.map(|state| state.apply_link(position, environment.time, entry));
+        let outcome =
+            host_state.map(|state| state.apply_link(position, environment.time, entry, version));
         let verdict = outcome.map_or_else(|| self.replicated.refusal(), Verdict::Applied);
         let mut applied = match entry {
             LinkEntry::Receipts { .. } => {

@@ -20,6 +20,7 @@ use coracle_contract::MachineSpec;
 
 pub(super) use self::refusals::has_timers;
 use self::refusals::in_use;
+pub use self::refusals::lacks_timer_method;
 pub(super) use self::restore::Staged;
 pub(super) use self::types::{Checkpoint, Conclusion};
 use super::chain::ChainLink;
@@ -48,13 +49,19 @@ impl Checkpoint<'_> {
         };
         match body {
             Body::CreateFrom { .. } => self.conclude(Err(in_use().into())),
-            Body::Activate(_) | Body::Restore { .. } | Body::Rollback(_) if self.is_skipped() => {
+            Body::Activate(_)
+            | Body::ActivateDroppingTimers(_)
+            | Body::Restore { .. }
+            | Body::Rollback(_)
+                if self.is_skipped() =>
+            {
                 // Take a snapshot soon, so that later replicas need not know about the skip.
                 self.snapshots.make_urgent();
                 Ok(Verdict::SKIPPED.into())
             }
-            Body::Activate(new) => {
-                let attempt = self.activate(&spec, new);
+            Body::Activate(new) | Body::ActivateDroppingTimers(new) => {
+                let drops_timers = matches!(body, Body::ActivateDroppingTimers(_));
+                let attempt = self.activate(&spec, new, drops_timers);
                 self.conclude(attempt)
             }
             Body::Restore { fresh: true, .. } if !self.replicated.is_fresh() => {

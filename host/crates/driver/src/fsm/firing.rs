@@ -79,6 +79,8 @@ struct TimerExecution<'a> {
     /// Bytes of the commands, their results and their effects.
     bytes: usize,
     has_links: bool,
+    /// Whether a timer that refuses or waits is kept, and so still counts toward the limit.
+    keeps_refused: bool,
 }
 
 /// Fires the earliest due timers, with one verdict for each. `members` is the current configuration. In a replay,
@@ -91,6 +93,7 @@ pub(super) fn fire(
     members: &Configuration,
     selection: TimerSelection<'_>,
     mut originally_fired: Option<FiredTimers>,
+    version: ClusterVersion,
 ) -> Result<Effects, StopReason> {
     let mut firing = TimerExecution {
         executor: EntryExecutor::new(guest, environment, host_state, version)
@@ -101,6 +104,7 @@ pub(super) fn fire(
         effects: Effects::new(0),
         bytes: 0,
         has_links: host_state.links().is_some(),
+        keeps_refused: version >= ClusterVersion::V0_5,
     };
     let mut table = selection
         .due(host_state.timers(), environment.time)
@@ -195,8 +199,12 @@ impl TimerExecution<'_> {
         if let Some(Verdict::Applied(outcome)) = &self.effects.verdicts[ordinal] {
             let is_blocked = matches!(outcome, Outcome::NotYet(topic)
                 if topic.starts_with(LINK_TOPIC_PREFIX.as_bytes()));
-            if matches!(outcome, Outcome::BadCall(_)) || (self.has_links && is_blocked) {
-                // The timer remains, as dormant.
+            let is_refused = matches!(outcome, Outcome::Refused(_) | Outcome::NotYet(_));
+            if matches!(outcome, Outcome::BadCall(_))
+                || (self.has_links && is_blocked)
+                || (self.keeps_refused && is_refused)
+            {
+                // The timer remains, as dormant or refused.
                 self.draft.put(command, true);
             }
             let (command, outcome) = (command.clone(), outcome.clone());

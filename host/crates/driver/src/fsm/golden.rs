@@ -13,6 +13,7 @@ use super::key_archive::{ArchivedKey, KeyArchive};
 use super::keys::KeyedOutcome;
 use super::sessions::Record;
 use super::verdict::Verdict;
+use crate::links::{FailedMessage, LinkRecord};
 use crate::task::{Outcome, Step};
 use crate::version::ClusterVersion;
 
@@ -255,7 +256,7 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
     );
     // It goes into the outcome chain.
     assert_eq!(
-        host_state.record(&entry, &changes, &limits),
+        host_state.record(&entry, &changes, &limits, ClusterVersion::V0_4),
         6_841_430_611_843_228_134
     );
     let names = ["head", "timer", "dormant", "event"];
@@ -271,7 +272,6 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
     host_state
         .records()
         .for_each(|record| restored.restore(record));
-    assert!(!host_state.take_dropped().is_empty(), "a timer has refused");
     assert_eq!(restored, host_state);
 }
 
@@ -301,4 +301,40 @@ fn the_records_of_links_have_their_golden_bytes() {
         restored.restore(postcard::from_bytes(bytes).expect("a record"));
     }
     assert_eq!(restored.links(), Some(&links));
+}
+
+#[test]
+fn the_records_of_failed_work_have_their_golden_bytes() {
+    let message = FailedMessage {
+        link: "savings".into(),
+        id: postcard::from_bytes(&[7; 16]).expect("an id"),
+        time: 300,
+        command: b"deposit {}".into(),
+        outcome: coracle_contract::MessageOutcome::Refused,
+        reason: "closed".into(),
+    };
+    let timer = HostRecord::Refused {
+        command: b"charge {}".into(),
+        reason: "not enough".into(),
+    };
+    check(
+        "golden/failed-work-records.v1.hex",
+        &[
+            ("timer", timer),
+            ("message", HostRecord::Link(LinkRecord::Failed(5, message))),
+        ],
+        |record| postcard::to_stdvec(record).expect("plain data encodes"),
+        |bytes| postcard::from_bytes(bytes).expect("a record"),
+    );
+}
+
+#[test]
+fn the_time_of_the_last_dropped_work_in_a_snapshot_of_0_4_is_ignored() {
+    let file = std::fs::read_to_string("golden/last-drop.v1.hex").expect("a golden file");
+    let hex = file.split_whitespace().last().expect("a record");
+    let digits = (0..hex.len()).step_by(2).map(|at| &hex[at..at + 2]);
+    let record = Vec::from_iter(digits.map(|pair| u8::from_str_radix(pair, 16).expect("a byte")));
+    assert_eq!(postcard::from_bytes(&record), Ok(Record::Ended(0)));
+    assert!(super::state_file::decode_mark(&record).is_none());
+    assert!(super::plugin_stats::PluginStats::decode(&record).is_none());
 }

@@ -7,6 +7,8 @@
 //! applied entries; replicas compare its latest value, the *head*, to detect divergence. A *link* is a queue of
 //! messages from an fsm to another fsm or to a webhook (a *hook*).
 
+mod failed_work;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -18,12 +20,12 @@ use coracle_contract::{
 use coracle_proto::{Configuration, Index, LogId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use super::dropped::DroppedWork;
 use super::effects::Change;
-use super::timers::{FiringOrder, TimerDraft, TimerLog, TimerStatus, Timers, method_label};
+use super::timers::{FiringOrder, TimerDraft, TimerLog, TimerStatus, Timers, refusal_reason};
 use crate::events::{Event, Events, StreamMetadata, mix_digest};
 use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Outgoing, Settled, Settlement};
 use crate::task::Outcome;
+use crate::version::ClusterVersion;
 
 /// The methods for which the host itself sets timers.
 const HOST_TIMERS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
@@ -40,8 +42,6 @@ pub(super) struct HostState {
     /// The links that a two-phase operation has *sealed*: sends on them must wait. Snapshots store this set in the
     /// mark.
     sealed: BTreeSet<String>,
-    /// The work that the current entry has dropped. Empty between entries.
-    dropped: Vec<DroppedWork>,
 }
 
 /// A part of the host state in a snapshot. New variants go to the end.
@@ -64,6 +64,8 @@ pub(super) enum HostRecord {
     Link(LinkRecord),
     /// A timer waits for queue space on a link.
     Blocked { command: Vec<u8>, link: String },
+    /// A timer's method has refused or waited. Requires the cluster version 0.5.
+    Refused { command: Vec<u8>, reason: String },
 }
 
 /// The status of a machine's timers and events. It does not cover tables of rows.
@@ -73,6 +75,9 @@ pub struct TableStatus {
     pub timers: TimerStatus,
     /// The number of the next event.
     pub events: u64,
+    /// The number of failed messages. The status that travels between nodes omits it.
+    #[serde(skip)]
+    pub failed_messages: u64,
 }
 
 impl HostState {
@@ -92,10 +97,22 @@ impl HostState {
     /// Returns the commands of the timers that could not fire under `schema`, because their method is missing or is a
     /// query.
     pub(super) fn stranded(&self, schema: Option<&Schema>) -> impl Iterator<Item = &Bytes> {
-        self.own_timers().filter(move |command| {
-            let method = schema.and_then(|schema| schema.method(method_of(command)));
-            method.is_none_or(|method| method.kind == MethodKind::Query)
-        })
+        self.own_timers()
+            .filter(move |command| !can_fire(schema, command))
+    }
+
+    /// Counts, by method name, the timers that can fire under the schema `old`, but not under `new`.
+    pub(super) fn newly_stranded(
+        &self,
+        old: Option<&Schema>,
+        new: Option<&Schema>,
+    ) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        for command in self.stranded(new).filter(|command| can_fire(old, command)) {
+            let method = String::from_utf8_lossy(method_of(command));
+            *counts.entry(method.into_owned()).or_default() += 1;
+        }
+        counts
     }
 
     /// Cancels the [stranded](Self::stranded) timers and returns their number.
@@ -104,19 +121,7 @@ impl HostState {
         stranded
             .iter()
             .for_each(|command| self.timers.cancel(command));
-        for command in &stranded {
-            self.record_dropped_timer(command, "a rollback removed its method");
-        }
         stranded.len()
-    }
-
-    fn record_dropped_timer(&mut self, command: &[u8], cause: &'static str) {
-        let method = method_label(command);
-        self.dropped.push(DroppedWork::Timer { method, cause });
-    }
-
-    pub(super) fn take_dropped(&mut self) -> Vec<DroppedWork> {
-        std::mem::take(&mut self.dropped)
     }
 
     /// Cancels the host timers that an upgrade has just set, if the old plugin with the schema `before` lacks their
@@ -223,18 +228,25 @@ impl HostState {
     }
 
     /// Applies an entry about links, whose time is `now`. Receipts that are applied again change nothing.
-    pub(super) fn apply_link(&mut self, position: LogId, now: u64, entry: &LinkEntry) -> Outcome {
+    pub(super) fn apply_link(
+        &mut self,
+        position: LogId,
+        now: u64,
+        entry: &LinkEntry,
+        version: ClusterVersion,
+    ) -> Outcome {
         if self.links.is_none() && *entry == LinkEntry::HoldAll {
             return Outcome::Done;
         }
-        let Settled { outcome, answers } =
-            self.links.get_or_insert_default().apply(position, entry);
+        let links = self.links.get_or_insert_default();
+        let Settled { outcome, answers } = links.apply(position, entry);
         for answer in answers {
             match answer {
                 Settlement::Answer(timer) => self.timers.set(&timer, now.max(1), now),
-                Settlement::Dropped { link, id, outcome } => self
-                    .dropped
-                    .push(DroppedWork::Message { link, id, outcome }),
+                Settlement::Failed(message) if version >= ClusterVersion::V0_5 => {
+                    links.failed_mut().push(message);
+                }
+                Settlement::Failed(_) => {}
             }
         }
         match entry {
@@ -254,6 +266,13 @@ impl HostState {
             _ => {}
         }
         outcome
+    }
+
+    /// Pauses all links, because the fsm may have gone back in time.
+    pub(super) fn hold_links(&mut self, position: LogId) {
+        if let Some(links) = &mut self.links {
+            links.apply(position, &LinkEntry::HoldAll);
+        }
     }
 
     /// Returns true if an incoming message that waits on this topic stays queued at its sender.
@@ -281,6 +300,7 @@ impl HostState {
         (link, generation): (&str, u64),
         give_up: bool,
         limits: &Limits,
+        version: ClusterVersion,
     ) {
         let (current, has_waiters) = self
             .queue(link)
@@ -290,13 +310,13 @@ impl HostState {
                 link: link.to_owned(),
                 generation: current,
             };
-            self.apply_link(position, entry.time, &close);
+            self.apply_link(position, entry.time, &close, version);
         }
         let close = LinkEntry::CloseIfEmpty {
             link: link.to_owned(),
             generation: generation.max(current),
         };
-        self.apply_link(position, entry.time, &close);
+        self.apply_link(position, entry.time, &close, version);
         if has_waiters {
             self.wake(entry, link, limits);
         }
@@ -354,6 +374,7 @@ impl HostState {
         TableStatus {
             timers: self.timers.status(),
             events: self.events.next(),
+            failed_messages: self.links().map_or(0, |links| links.failed().count()),
         }
     }
 
@@ -363,6 +384,7 @@ impl HostState {
         entry: &Environment,
         changes: &[Change],
         limits: &Limits,
+        version: ClusterVersion,
     ) -> u64 {
         let (mut digest, mut links_with_freed_space) = (0, BTreeSet::new());
         for change in changes {
@@ -377,10 +399,12 @@ impl HostState {
                     let awaited = self.record_wait(outcome);
                     // Keep the timer as dormant if it waits for queue space, or carries an answer that was not handled.
                     let stays_dormant = awaited.is_some() || (link.is_some() && !is_ok);
-                    self.timers.fired(command, *due, outcome, stays_dormant);
-                    if !stays_dormant && matches!(outcome, Outcome::Refused(_) | Outcome::NotYet(_))
-                    {
-                        self.record_dropped_timer(command, "its method refused or waited");
+                    let refusal = refusal_reason(outcome)
+                        .filter(|_| !stays_dormant && version >= ClusterVersion::V0_5);
+                    let is_kept = stays_dormant || refusal.is_some();
+                    self.timers.fired(command, *due, outcome, is_kept);
+                    if let Some(reason) = refusal {
+                        self.timers.refuse(command, reason);
                     }
                     if let Some(link) = awaited {
                         self.timers.block(command, link);
@@ -514,11 +538,17 @@ impl HostState {
                 command: command.to_vec(),
                 link: link.clone(),
             });
+        let refused = self.timers.refused();
+        let refused = refused.map(|(_, command, reason)| HostRecord::Refused {
+            command: command.to_vec(),
+            reason: reason.to_owned(),
+        });
         std::iter::once(head)
             .chain(timers)
             .chain(events)
             .chain(links)
             .chain(blocked)
+            .chain(refused)
     }
 
     /// Restores the next record of a snapshot.
@@ -543,9 +573,16 @@ impl HostState {
             } => self.timers.restore(&command, place, is_dormant),
             HostRecord::Event(event) => self.events.restore(event),
             HostRecord::Blocked { command, link } => self.timers.block(&command, &link),
+            HostRecord::Refused { command, reason } => self.timers.refuse(&command, reason),
             HostRecord::Link(record) => self.links.get_or_insert_default().restore(record),
         }
     }
+}
+
+/// Returns true if `schema` has a method that a timer with this command can call.
+fn can_fire(schema: Option<&Schema>, command: &[u8]) -> bool {
+    let method = schema.and_then(|schema| schema.method(method_of(command)));
+    method.is_some_and(|method| method.kind != MethodKind::Query)
 }
 
 /// Returns true if the host has set this timer, and not the machine.

@@ -120,6 +120,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Export
         | Body::Epoch(_)
         | Body::Activate(_)
+        | Body::ActivateDroppingTimers(_)
         | Body::Rollback(_)
         | Body::Recovery(_)
         | Body::Restore { .. } => true,
@@ -133,6 +134,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::CreateFrom { .. }
         | Body::Start
         | Body::SetPaused(_)
+        | Body::FailedWork(_)
         | Body::Retire
         | Body::Skip { .. }
         | Body::Rewind

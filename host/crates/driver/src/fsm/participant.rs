@@ -167,6 +167,7 @@ impl Participant<'_> {
             }
             (MarkState::Sealed { links, give_up }, _) => {
                 parts.replicated.set_mark(committed);
+                let version = parts.replicated.version();
                 if let Some((host_state, limits)) = parts.replicated.host_state_with_limits() {
                     for (link, generation) in links {
                         host_state.close_sealed(
@@ -174,6 +175,7 @@ impl Participant<'_> {
                             (&link, generation),
                             give_up,
                             limits,
+                            version,
                         );
                     }
                 }

@@ -10,7 +10,6 @@ use super::checkpoint::Checkpoint;
 use super::replicated::ReplicatedState;
 use super::stop::{StepError, StopReason};
 use crate::SnapshotRef;
-use crate::links::LinkEntry;
 use crate::operations::{MarkState, OperationId};
 use crate::recovery::{RecoveryEntry, TERMS_AHEAD};
 use crate::task::Progress;
@@ -84,7 +83,7 @@ fn save_at_raised_index(
     // Pause the links at the raised index. A link's route may record an index from the lost log, which would resume a
     // link paused at any lower index.
     if let Some(host_state) = next.host_state_mut() {
-        host_state.apply_link(position, checkpoint.environment.time, &LinkEntry::HoldAll);
+        host_state.hold_links(position);
     }
     match checkpoint.save_durably(next) {
         Ok(_) => Ok(checkpoint

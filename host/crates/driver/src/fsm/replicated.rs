@@ -14,7 +14,6 @@ use coracle_contract::{Digest, Draws, Environment, Limits, MachineSpec, Schema, 
 use coracle_proto::{Configuration, GroupId, Index, LogId, Term};
 
 use super::chain::{Chain, ChainHead, ChainLink};
-use super::dropped::LastDrop;
 use super::effects::{Change, Effects};
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::HostState;
@@ -31,6 +30,7 @@ use super::state_file::{read_header_and_keys, write_sessions};
 use super::stop::{GuestFailure, StopReason};
 use super::verdict::{CallRecord, Verdict};
 use crate::events::Events;
+use crate::failed_work::FailedWorkEntry;
 use crate::links::{Admission, DeliveryHeader, Links, Rejection};
 use crate::operations::{Mark, OperationAction, OperationEntry};
 use crate::payload::{Batch, Body, Payload};
@@ -280,15 +280,6 @@ impl ReplicatedState {
         &self.sessions.stats
     }
 
-    pub(super) fn last_drop(&self) -> Option<LastDrop> {
-        self.sessions.last_drop
-    }
-
-    /// Records that an entry with this time has dropped a message or timer.
-    pub(super) fn record_drop(&mut self, time: u64) {
-        self.sessions.last_drop = Some(LastDrop(time));
-    }
-
     /// Replaces the plugin statistics, and returns the previous ones.
     pub(super) fn replace_stats(&mut self, stats: PluginStats) -> PluginStats {
         std::mem::replace(&mut self.sessions.stats, stats)
@@ -379,14 +370,30 @@ impl ReplicatedState {
 
     /// Applies an entry's changes to the host state, and returns the entry's link in the outcome chain.
     pub(super) fn record_changes(&mut self, entry: &Environment, changes: &[Change]) -> ChainLink {
+        let version = self.version();
         match (&mut self.host_state, &self.phase) {
             (Some(host_state), Phase::Running(spec)) if !changes.is_empty() => {
-                let effects = host_state.record(entry, changes, &spec.limits);
+                let effects = host_state.record(entry, changes, &spec.limits, version);
                 self.sessions.stats.count_timers(changes, host_state);
                 ChainLink::Effects(effects)
             }
             _ => ChainLink::Plain,
         }
+    }
+
+    /// Retries or drops failed work. A machine without methods has none.
+    pub(super) fn change_failed_work(
+        &mut self,
+        environment: &Environment,
+        entry: &FailedWorkEntry,
+    ) -> Verdict {
+        if self.spec().is_none() {
+            return self.refusal();
+        }
+        let counts = self
+            .host_state_with_limits()
+            .map(|(state, limits)| state.change_failed(environment, entry, limits));
+        Verdict::Applied(Outcome::Ok(counts.unwrap_or_default().encode()))
     }
 
     /// Returns the verdict for all requests while no machine is running.

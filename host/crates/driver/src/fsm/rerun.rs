@@ -155,7 +155,9 @@ impl Rerun {
                 return self.fire_timers(replayed);
             }
             Body::Create(spec) => (Some(body), Some(Body::Create(candidate(spec)))),
-            Body::Activate(spec) if Some(spec.plugin) == running_plugin => {
+            Body::Activate(spec) | Body::ActivateDroppingTimers(spec)
+                if Some(spec.plugin) == running_plugin =>
+            {
                 (Some(body), Some(Body::Activate(candidate(spec))))
             }
             Body::Rollback(rollback) if matches!(rollback.state, StateAfter::Present { .. }) => {
@@ -168,6 +170,7 @@ impl Rerun {
                 return replayed.apply_to(&mut self.other, restart.as_ref());
             }
             Body::Activate(_)
+            | Body::ActivateDroppingTimers(_)
             | Body::Rollback(_)
             | Body::Restore { .. }
             | Body::Recovery(_)
@@ -180,6 +183,7 @@ impl Rerun {
             | Body::Export
             | Body::Epoch(_)
             | Body::Operation(_)
+            | Body::FailedWork(_)
             | Body::Retire
             | Body::Rewind
             | Body::RewindWithHooks

@@ -47,6 +47,7 @@ impl<'a> SendTracker<'a> {
     }
 
     /// Truncates a call's results at the first command that finds a queue full. That command waits and is undone.
+    /// A command that might add to the failed messages of a link beyond their limit is refused in the same way.
     ///
     /// An error fails the whole call. Releases without messages fail every send in the same way, so replicas on
     /// different releases agree as long as the fsm has no link. A plugin therefore needs no special import to keep
@@ -59,14 +60,19 @@ impl<'a> SendTracker<'a> {
     ) -> Result<(), SendError> {
         self.last.clear();
         for at in 0..returned.len() {
-            for (link, bytes) in self.sent_by(&returned[at].effects, schema)? {
+            let sent = self.sent_by(&returned[at].effects, schema)?;
+            if let Some(link) = self.link_with_too_many_failed(&returned[at].effects) {
+                let reason = format!(
+                    "the failed messages of the link `{link}` have reached their limit: retry or drop them with \
+                     `coracle failed`"
+                );
+                end_at(returned, at, Ending::Refused(reason.into()));
+                return Ok(());
+            }
+            for (link, bytes) in sent {
                 if !self.has_capacity(&link, bytes, is_answer)? {
-                    returned.truncate(at);
-                    returned.push(Returned {
-                        ending: Ending::NotYet(format!("{LINK_TOPIC_PREFIX}{link}").into()),
-                        needs_undo: true,
-                        effects: Vec::new(),
-                    });
+                    let topic = format!("{LINK_TOPIC_PREFIX}{link}");
+                    end_at(returned, at, Ending::NotYet(topic.into()));
                     return Ok(());
                 }
                 *self.last.entry(link).or_default() += bytes;
@@ -109,6 +115,18 @@ impl<'a> SendTracker<'a> {
         Ok(sent)
     }
 
+    /// Finds a message without a callback whose link could not keep it after a failure.
+    fn link_with_too_many_failed<'e>(&self, effects: &'e [Effect]) -> Option<&'e str> {
+        let links = self.host_state.links()?;
+        effects.iter().find_map(|effect| match effect {
+            Effect::Send(message) if message.callback.is_none() => {
+                let link = str::from_utf8(&message.link).ok()?;
+                links.has_too_many_failed(link).then_some(link)
+            }
+            _ => None,
+        })
+    }
+
     fn has_capacity(&self, link: &str, bytes: u64, is_answer: bool) -> Result<bool, SendError> {
         let queue = self.host_state.queue(link);
         let queue = queue.ok_or_else(|| SendError::NoLink(link.to_owned()))?;
@@ -134,4 +152,14 @@ impl<'a> SendTracker<'a> {
         let counted = if may_overfill { queued - bytes } else { queued };
         Ok(counted + answers.map_or(0, |pending| pending.bytes) <= limit)
     }
+}
+
+/// Replaces the results from the command `at` on with an ending that undoes this command.
+fn end_at(returned: &mut Vec<Returned>, at: usize, ending: Ending) {
+    returned.truncate(at);
+    returned.push(Returned {
+        ending,
+        needs_undo: true,
+        effects: Vec::new(),
+    });
 }

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coracle_proto::{Index, LogId};
 use serde::{Deserialize, Serialize};
 
-use super::dropped::LastDrop;
 use super::keys::{IdempotencyKeys, Key};
 use super::options::{MAX_SESSIONS, SESSION_BYTES, SESSION_OVERHEAD};
 use super::pause::Pause;
@@ -32,7 +31,6 @@ pub(super) struct Sessions {
     pub(super) mark: Option<Mark>,
     /// The running plugin's statistics, which a restore also keeps.
     pub(super) stats: PluginStats,
-    pub(super) last_drop: Option<LastDrop>,
     pub(super) pause: Pause,
     by_id: BTreeMap<Key, Session>,
     /// All sessions by their last use.

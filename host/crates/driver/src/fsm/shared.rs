@@ -13,7 +13,6 @@ use super::base::Base;
 use super::chain::ChainHead;
 use super::chain_history::{ChainHistory, UnpublishedHeads};
 use super::dormancy::Trap;
-use super::dropped::{DropLog, DroppedWork};
 use super::instance::{FrozenImage, Instance};
 use super::lock::locked;
 use super::options::KEPT_TIMER_FAILURES;
@@ -47,7 +46,6 @@ struct Shared {
     /// An operation has frozen the fsm.
     refuses_queries: bool,
     traps: Vec<Trap>,
-    drops: DropLog,
     compacted_at: Option<Index>,
     links: Option<Arc<LinkView>>,
 }
@@ -182,22 +180,14 @@ impl Published {
         let _older = std::mem::replace(&mut self.shared().links, links.map(Arc::new));
     }
 
-    pub(super) fn publish_dropped(&self, time: u64, work: DroppedWork) {
-        self.shared().drops.push(time, work);
-    }
-
-    /// Returns a sample of the work that was dropped since the last call.
-    pub fn take_dropped(&self) -> Vec<DroppedWork> {
-        self.shared().drops.take()
-    }
-
-    /// Returns true if the fsm has links, or answers that are pending.
+    /// Returns true if the fsm has links, pending answers or failed messages.
     pub fn has_links(&self) -> bool {
         self.with(|shared| {
-            shared
-                .links
-                .as_ref()
-                .is_some_and(|view| !view.links.is_empty() || !view.answers.is_empty())
+            shared.links.as_ref().is_some_and(|view| {
+                !view.links.is_empty()
+                    || !view.answers.is_empty()
+                    || view.links.failed().count() > 0
+            })
         })
     }
 

@@ -9,7 +9,6 @@ use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Machines, Schema, Sink, Source, method_of};
 use coracle_proto::GroupId;
 
-use super::dropped::LastDrop;
 use super::header::{HeaderError, SnapshotHeader};
 use super::host_state::HostState;
 use super::key_file::{read_archive, summary_of, unloadable};
@@ -201,7 +200,6 @@ pub(super) fn write_sessions(
         .chain(mark)
         .chain(sessions.stats.encode().map(Ok))
         .chain(sessions.pause.encode().map(Ok))
-        .chain(sessions.last_drop.map(LastDrop::encode).map(Ok))
         .chain(records)
         .chain(host_state)
         .peekable();
@@ -306,8 +304,6 @@ pub(super) fn read_up_to_archive(
             sessions.stats = stats;
         } else if is_past_keys && let Some(pause) = Pause::decode(record) {
             sessions.pause = pause;
-        } else if is_past_keys && let Some(time) = LastDrop::decode(record) {
-            sessions.last_drop = Some(time);
         } else if is_past_keys {
             sessions.restore(postcard::from_bytes(record)?);
         } else if record.is_empty() {

@@ -18,7 +18,10 @@ pub struct ListedTimer {
     pub due: u64,
     /// The method and its arguments.
     pub command: Bytes,
+    /// Whether the timer does not fire, which includes a refused timer.
     pub is_dormant: bool,
+    /// Whether the timer's method has refused or waited.
+    pub is_refused: bool,
     /// Whether the timer is dormant because it has failed, and not because it waits for queue space.
     pub is_broken: bool,
 }
@@ -37,17 +40,20 @@ pub(super) fn list(
     let mut page = Vec::new();
     for is_dormant in [false, true] {
         let first = timers.by_place(is_dormant).range(range).take(limit);
-        page.extend(first.map(|(place, command)| (place, command, is_dormant)));
+        page.extend(first.map(|(place, command)| (*place, command, is_dormant, false)));
     }
+    let refused = timers.refused_within(range).take(limit);
+    page.extend(refused.map(|(place, command, _)| (place, command, true, true)));
     page.sort_unstable();
     page.truncate(limit);
     let listed = page
         .into_iter()
-        .map(|(place, command, is_dormant)| ListedTimer {
+        .map(|(place, command, is_dormant, is_refused)| ListedTimer {
             position: [place.ready, place.due, place.number],
             due: place.due,
             command: command.slice_ref(timer_call(command)),
             is_dormant,
+            is_refused,
             is_broken: timers.is_broken(command),
         });
     listed.collect()

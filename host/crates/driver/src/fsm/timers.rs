@@ -2,11 +2,13 @@
 //!
 //! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
 //! releases. A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. A
-//! *rewind* is an operator's request to set the replicated time back after a clock error.
+//! timer is *refused* if its method has refused or waited: it is kept too, but only an operator retries it. A *rewind*
+//! is an operator's request to set the replicated time back after a clock error.
 
 mod lazy_index;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,6 +29,8 @@ pub(super) struct Timers {
     pending: BTreeMap<FiringOrder, Bytes>,
     /// The dormant timers in firing order, so that listing a page needs no full scan.
     dormant: BTreeMap<FiringOrder, Bytes>,
+    /// The refused timers in firing order, each with its reason. They are neither in `pending` nor in `dormant`.
+    refused: BTreeMap<FiringOrder, (Bytes, String)>,
     bytes: u64,
     log: TimerLog,
     /// The counts of the timers that deliver answers to messages, by link.
@@ -88,6 +92,9 @@ pub struct TimerStatus {
     pub failed: u64,
     /// The most recent unsuccessful firings.
     pub failures: Vec<TimerFailure>,
+    /// The number of timers whose method refused or waited. The status that travels between nodes omits it.
+    #[serde(skip)]
+    pub refused: u64,
 }
 
 /// Returns the bytes that a timer counts toward the limit.
@@ -98,6 +105,16 @@ pub(super) fn size(command: &[u8]) -> u64 {
 /// The name of a timer's method, as a failure shows it.
 pub(super) fn method_label(command: &[u8]) -> String {
     String::from_utf8_lossy(truncate_text(method_of(command))).into_owned()
+}
+
+/// Returns the reason that a timer with this outcome keeps, if its method has refused or waited.
+pub(super) fn refusal_reason(outcome: &Outcome) -> Option<String> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(truncate_text(bytes)).into_owned();
+    match outcome {
+        Outcome::Refused(reason) => Some(text(reason)),
+        Outcome::NotYet(topic) => Some(format!("not yet: it waits for {}", text(topic))),
+        _ => None,
+    }
 }
 
 fn truncate_text(text: &[u8]) -> &[u8] {
@@ -145,7 +162,7 @@ impl Timers {
         &self.log
     }
 
-    /// Iterates over all timers, with each timer's position and whether it is dormant.
+    /// Iterates over all timers, with each timer's position and whether it is dormant or refused.
     pub(super) fn all(&self) -> impl Iterator<Item = (&Bytes, FiringOrder, bool)> {
         let all = self.by_command.iter();
         all.map(|(command, place)| (command, *place, self.pending.get(place) != Some(command)))
@@ -161,8 +178,24 @@ impl Timers {
 
     /// Iterates over the commands and due times of the dormant timers.
     pub(super) fn dormant(&self) -> impl Iterator<Item = (&Bytes, u64)> {
-        let dormant = self.all().filter(|(.., is_dormant)| *is_dormant);
+        let dormant = self
+            .all()
+            .filter(|(_, place, is_dormant)| *is_dormant && !self.refused.contains_key(place));
         dormant.map(|(command, place, _)| (command, place.due))
+    }
+
+    /// Iterates over the refused timers and their reasons, in firing order.
+    pub(super) fn refused(&self) -> impl Iterator<Item = (FiringOrder, &Bytes, &str)> {
+        self.refused_within(..)
+    }
+
+    /// Like [`refused`](Self::refused), for a part of the firing order.
+    pub(super) fn refused_within(
+        &self,
+        range: impl RangeBounds<FiringOrder>,
+    ) -> impl Iterator<Item = (FiringOrder, &Bytes, &str)> {
+        let refused = self.refused.range(range);
+        refused.map(|(place, (command, reason))| (*place, command, reason.as_str()))
     }
 
     /// Returns true if a timer is dormant for a reason other than a full queue, which is temporary.
@@ -172,6 +205,7 @@ impl Timers {
             self.pending
                 .get(place)
                 .is_none_or(|pending| pending != command)
+                && !self.refused.contains_key(place)
         }) && !self.blocked.contains_key(command)
     }
 
@@ -226,7 +260,12 @@ impl Timers {
             (new != place).then(|| (command.clone(), new, is_dormant))
         });
         for (command, place, is_dormant) in moved.collect::<Vec<_>>() {
+            let old_place = self.by_command.get(&command);
+            let refusal = old_place.and_then(|old_place| self.refused.remove(old_place));
             self.insert(&command, place, is_dormant);
+            if let Some((_, reason)) = refusal {
+                self.refuse(&command, reason);
+            }
         }
     }
 
@@ -264,6 +303,7 @@ impl Timers {
                 "the byte count must match the timers"
             );
             self.dormant.remove(&place);
+            self.refused.remove(&place);
             self.by_value.update(|index| index.remove(command));
             let was_dormant = self.pending.remove(&place).is_none();
             if let Some(link) = answered_link(command)
@@ -329,6 +369,22 @@ impl Timers {
         log.failures.drain(..older);
     }
 
+    /// Turns a dormant timer into a refused one.
+    pub(super) fn refuse(&mut self, command: &[u8], reason: String) {
+        if let Some(&place) = self.by_command.get(command)
+            && let Some(command) = self.dormant.remove(&place)
+        {
+            self.refused.insert(place, (command, reason));
+        }
+    }
+
+    /// Makes a dormant or refused timer due again.
+    pub(super) fn retry(&mut self, command: &[u8]) {
+        if let Some(&place) = self.by_command.get(command) {
+            self.insert(command, place, false);
+        }
+    }
+
     /// Marks a dormant timer as waiting for queue space on `link`.
     pub(super) fn block(&mut self, command: &[u8], link: &str) {
         if let Some((command, _)) = self.by_command.get_key_value(command) {
@@ -372,12 +428,14 @@ impl Timers {
         }
     }
 
-    /// Makes all dormant timers due again, since a new plugin or new limits may fix their failures.
+    /// Makes all dormant timers due again, since a new plugin or new limits may fix their failures. Refused
+    /// timers stay, because a refusal is a decision of the machine and not a fault.
     pub(super) fn revive(&mut self) {
         if self.pending.len() < self.by_command.len() {
             self.dormant.clear();
             let all = self.by_command.iter();
             self.pending = all
+                .filter(|(_, place)| !self.refused.contains_key(place))
                 .map(|(command, place)| (*place, command.clone()))
                 .collect();
         }
@@ -390,10 +448,12 @@ impl Timers {
     }
 
     pub(super) fn status(&self) -> TimerStatus {
+        let others = self.pending.len() + self.refused.len();
         TimerStatus {
             pending: self.pending.len() as u64,
             next: self.next(),
-            dormant: self.by_command.len().saturating_sub(self.pending.len()) as u64,
+            dormant: self.by_command.len().saturating_sub(others) as u64,
+            refused: self.refused.len() as u64,
             failed: self.log.failed,
             failures: self.log.failures.iter().cloned().collect(),
         }

@@ -6,7 +6,6 @@
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;
 
-use super::dropped::{Dropped, DroppedWork, LastDrop};
 use super::runs::EntryResult;
 use super::verdict::{Explanations, Verdict};
 use crate::task::Outcome;
@@ -63,12 +62,6 @@ pub struct Totals {
     pub fuel_of_undone: u64,
     /// The last commands of clients under this plugin and these limits.
     pub last_commands: LastCommands,
-    /// Messages that ended without success and had no callback.
-    pub dropped_messages: Dropped,
-    /// Timers that were discarded without success.
-    pub dropped_timers: Dropped,
-    /// When a message or timer was last dropped. This field survives a restart.
-    pub last_drop: Option<LastDrop>,
 }
 
 /// Tracks which recent commands exceeded a limit.
@@ -112,14 +105,6 @@ impl LastCommands {
 }
 
 impl Totals {
-    pub(super) fn count_dropped(&mut self, time: u64, work: &DroppedWork) {
-        let dropped = match work {
-            DroppedWork::Message { .. } => &mut self.dropped_messages,
-            DroppedWork::Timer { .. } => &mut self.dropped_timers,
-        };
-        (dropped.count, dropped.last_time) = (dropped.count + 1, time);
-    }
-
     pub(super) fn record_sleep(&mut self, memory_bytes: Option<u64>) {
         self.slept_bytes = memory_bytes.unwrap_or(self.slept_bytes);
     }

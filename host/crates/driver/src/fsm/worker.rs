@@ -22,6 +22,7 @@ use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::StopReason;
 use super::timer_list::{self, ListedTimer, TimerPosition};
 use crate::divergence::Quarantine;
+use crate::failed_work::{FailedItems, WorkPosition, WorkSelection};
 use crate::task::{Answer, Progress, Report, Task, UnknownReason, WaiterId};
 use crate::{Floor, SnapshotRef};
 
@@ -257,6 +258,27 @@ impl Worker {
         let host_state = self.applier.replicated().host_state();
         host_state.map_or_else(Vec::new, |state| {
             timer_list::list(state.timers(), None, usize::MAX)
+        })
+    }
+
+    /// Returns at most `limit` items of the selected failed work that follow `after`. `None` unless the fsm is running.
+    pub fn failed_work(
+        &self,
+        selection: &WorkSelection,
+        after: Option<WorkPosition>,
+        limit: usize,
+    ) -> Option<FailedItems> {
+        let host_state = self.applier.replicated().host_state();
+        let listed = host_state.map(|state| state.list_failed(selection, after, limit));
+        (self.state() == WorkerState::Running).then(|| listed.unwrap_or_default())
+    }
+
+    /// Counts, by method name, the timers whose method the running plugin has and `schema` lacks.
+    pub fn timers_stranded_by(&self, schema: Option<&Schema>) -> BTreeMap<String, u64> {
+        let running = self.applier.guest().schema();
+        let host_state = self.applier.replicated().host_state();
+        host_state.map_or_else(BTreeMap::new, |state| {
+            state.newly_stranded(running.as_deref(), schema)
         })
     }
 

@@ -14,6 +14,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Span;
+use super::failed::FailedMessage;
 use super::policy::{DeliveryPolicy, MAX_DOUBTFUL, PolicyChange, WindowChange};
 use super::route::{Resumption, Route};
 use crate::Hasher;
@@ -85,11 +86,7 @@ pub(crate) enum Settlement {
     /// The command of the timer that runs the callback.
     Answer(Vec<u8>),
     /// The message has not succeeded, and has no callback.
-    Dropped {
-        link: String,
-        id: MessageId,
-        outcome: MessageOutcome,
-    },
+    Failed(FailedMessage),
 }
 
 /// The state of a queue. Commands can add messages in every state, but messages are delivered only while it is open.
@@ -220,13 +217,41 @@ impl Outgoing {
         );
         let hash = Hasher::digest(&[&entry.seed, &index, &number, &message.link]);
         let id = MessageId(std::array::from_fn(|at| hash.0[at]));
-        let queued = Queued {
+        self.append(Queued {
             id,
             time: entry.time,
             command: message.command.to_vec(),
             callback: message.callback.clone(),
             before: self.digest,
-        };
+        })
+    }
+
+    /// Queues a failed message again, and returns false if the queue cannot take it. The id and the time stay, so that
+    /// a hook's server gets the same request as before.
+    pub(super) fn push_again(&mut self, message: &FailedMessage) -> bool {
+        // The retry of a message that may have arrived can never be refused for certain.
+        let is_in_doubt = message.outcome == MessageOutcome::Unknown;
+        // The sender of a held link may have been restored, and may have forgotten an earlier retry.
+        if matches!(self.state, LinkState::Held { .. })
+            || self.bytes + message.size() > self.queue_bytes
+            || (is_in_doubt && self.policy.doubtful.len() >= MAX_DOUBTFUL)
+        {
+            return false;
+        }
+        if is_in_doubt {
+            self.policy.doubtful.insert(self.sent);
+        }
+        self.append(Queued {
+            id: message.id,
+            time: message.time,
+            command: message.command.clone(),
+            callback: None,
+            before: self.digest,
+        });
+        true
+    }
+
+    fn append(&mut self, queued: Queued) -> u64 {
         self.digest = queued.digest();
         self.insert(self.sent, queued);
         self.sent = self.sent.saturating_add(1);
@@ -279,11 +304,14 @@ impl Outgoing {
                 answer,
             ))),
             _ if outcome == MessageOutcome::Ok => None,
-            _ => Some(Settlement::Dropped {
+            _ => Some(Settlement::Failed(FailedMessage {
                 link: link.to_owned(),
                 id,
+                time: message.time,
+                command: message.command.clone(),
                 outcome,
-            }),
+                reason: self.last_reason.clone(),
+            })),
         }
     }
 

@@ -13,6 +13,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender};
+use super::failed::{FailedMessage, FailedMessages};
 use super::fences::{End, Fences};
 use super::incoming::{Admission, Incoming, Rejection};
 use super::outgoing::{
@@ -42,6 +43,7 @@ pub struct Links {
     fences: Fences,
     /// See [`LinkEntry::PrepareRewind`].
     is_rewind_prepared: bool,
+    failed: FailedMessages,
 }
 
 /// The link state that a replica publishes.
@@ -111,6 +113,8 @@ pub(crate) enum LinkRecord {
     /// This record and the next need the feature `progress`.
     Policy(String, DeliveryPolicy),
     RewindPrepared,
+    /// A failed message with its number. Requires the cluster version 0.5.
+    Failed(u64, FailedMessage),
 }
 
 /// The result of applying a link entry.
@@ -143,6 +147,36 @@ impl Links {
         self.outgoing.is_empty() && self.incoming.is_empty()
     }
 
+    pub fn failed(&self) -> &FailedMessages {
+        &self.failed
+    }
+
+    pub(crate) fn failed_mut(&mut self) -> &mut FailedMessages {
+        &mut self.failed
+    }
+
+    /// Returns true if the failed messages of `link` have reached their limit, which is the capacity of its queue.
+    /// Changing this changes replicated behaviour.
+    pub(crate) fn has_too_many_failed(&self, link: &str) -> bool {
+        let bytes = self.failed.on_link(link).bytes;
+        bytes > 0
+            && self
+                .outgoing(link)
+                .is_some_and(|queue| bytes >= queue.queue_bytes)
+    }
+
+    /// Moves a failed message to the end of its link's queue. Returns false if no such queue can take it.
+    pub(crate) fn send_again(&mut self, number: u64) -> bool {
+        let is_queued = self.failed.get(number).is_some_and(|message| {
+            let queue = self.outgoing.get_mut(&message.link);
+            queue.is_some_and(|queue| queue.push_again(message))
+        });
+        if is_queued {
+            self.failed.remove(number);
+        }
+        is_queued
+    }
+
     /// Returns the highest generation of any link, including removed links.
     pub fn highest_generation(&self) -> u64 {
         let outgoing = self.outgoing.values().map(|queue| queue.generation);
@@ -167,9 +201,11 @@ impl Links {
         ended.collect()
     }
 
-    /// The memory that the queues and the kept outcomes take.
+    /// The memory that the queues, the failed messages and the kept outcomes take.
     pub fn bytes(&self) -> u64 {
-        self.outgoing.values().map(Outgoing::bytes).sum::<u64>() + self.kept_bytes()
+        self.outgoing.values().map(Outgoing::bytes).sum::<u64>()
+            + self.failed.bytes()
+            + self.kept_bytes()
     }
 
     fn kept_bytes(&self) -> u64 {
@@ -374,6 +410,10 @@ impl Links {
             .fences
             .admits(&End::Outgoing(link.to_owned()), route.generation);
         if is_link_name(link) && is_current && queue.follows(route) {
+            let is_held = matches!(queue.state, LinkState::Held { .. });
+            if is_held && route.resumption != Resumption::Exact {
+                self.failed.mark_in_doubt(link);
+            }
             if route.resumption == Resumption::GiveUp {
                 answers = queue.give_up(link, "an operator has given it up");
             }
@@ -511,6 +551,7 @@ impl Links {
         let is_named = |sender: &Sender| is_link_name(&sender.fsm) && is_link_name(&sender.link);
         self.outgoing.size() <= 2 * MAX_OUTGOING_LINKS
             && self.incoming.size() <= 2 * MAX_INCOMING_LINKS
+            && self.failed.is_sound()
             && self
                 .all_outgoing()
                 .all(|(link, queue)| is_link_name(link) && queue.is_sound())
@@ -543,6 +584,8 @@ impl Links {
             .fences
             .all()
             .map(|(end, generation)| LinkRecord::Fence(end.clone(), *generation));
+        let failed = self.failed.all();
+        let failed = failed.map(|(number, message)| LinkRecord::Failed(number, message.clone()));
         std::iter::once(head)
             .chain(outgoing)
             .chain(incoming)
@@ -551,6 +594,7 @@ impl Links {
                 self.is_rewind_prepared
                     .then_some(LinkRecord::RewindPrepared),
             )
+            .chain(failed)
     }
 
     /// Loads the next record of a snapshot.
@@ -571,6 +615,7 @@ impl Links {
                 }
             }
             LinkRecord::RewindPrepared => self.is_rewind_prepared = true,
+            LinkRecord::Failed(number, message) => self.failed.insert(number, message),
             LinkRecord::Kept(sender, digest, outcome) => {
                 if let Some(end) = self.incoming.get_mut(&sender) {
                     end.push(digest, outcome);

@@ -182,6 +182,42 @@ fn restores_that_fill_indexes_have_their_golden_bytes() {
 }
 
 #[test]
+fn the_entries_about_failed_work_have_their_golden_bytes() {
+    use crate::failed_work::{WorkAction, WorkSelection};
+    let retry = FailedWorkEntry {
+        action: WorkAction::Retry {
+            resends_unknown: true,
+        },
+        selection: WorkSelection {
+            ids: ["msg_1".into()].into(),
+            link: Some("savings".into()),
+            method: Some("deposit".into()),
+        },
+    };
+    let drop = FailedWorkEntry {
+        action: WorkAction::Drop,
+        selection: WorkSelection::default(),
+    };
+    let upgrade = Body::ActivateDroppingTimers(spec());
+    let named = attachment_of(&encode_host(0, [0; 32], &upgrade));
+    assert_eq!(named, Some(Attachment::Plugin(spec().plugin)));
+    coracle_golden::check(
+        "golden/payload-failed-work.v1.hex",
+        &[
+            ("retry", Body::FailedWork(retry)),
+            ("drop", Body::FailedWork(drop)),
+            ("upgrade", upgrade),
+        ],
+        |body| encode_host(0x0102, [9; 32], body).to_vec(),
+        |bytes| {
+            decode(&Bytes::copy_from_slice(bytes))
+                .expect("decodes")
+                .body
+        },
+    );
+}
+
+#[test]
 fn the_entries_of_the_feature_restores_have_their_golden_bytes() {
     let (image, spec) = (Digest([4; 32]), spec());
     let create = Body::CreateFrom {

@@ -32,6 +32,7 @@ mod conditional;
 mod cors;
 mod direct;
 mod events;
+mod failed_work;
 mod former;
 mod fsm;
 mod fsm_openapi;
@@ -123,6 +124,7 @@ fn operations() -> Vec<Operation> {
         history::operations(),
         methods::operations(),
         inspection::operations(),
+        failed_work::operations(),
         links::operations(),
         snapshots::operations(),
         cluster_operations::operations(),

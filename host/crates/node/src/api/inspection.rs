@@ -2,6 +2,7 @@
 //!
 //! A *view* is a copy of the rows at one log index, which a node keeps so that successive pages are consistent.
 
+use coracle_driver::failed_work::{WorkPosition, WorkSelection};
 use coracle_driver::fsm::TimerPosition;
 use coracle_proto::NodeId;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,12 @@ pub enum Inspection {
     Rows(Scan),
     Timers {
         after: Option<TimerPosition>,
+        limit: u16,
+    },
+    /// Requires the cluster version 0.5.
+    FailedWork {
+        selection: WorkSelection,
+        after: Option<WorkPosition>,
         limit: u16,
     },
 }

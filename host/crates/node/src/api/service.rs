@@ -65,6 +65,8 @@ pub enum UpgradeMode {
     Rehearsed,
     /// The upgrade and its rollback are both tested, and the upgrade is rolled back if too many calls fail.
     Probation(Probation),
+    /// Like `Rehearsed` or `Forced`, and the timers whose method the new plugin lacks are dropped.
+    DroppingTimers { is_forced: bool },
 }
 
 /// The former name of `UpgradeMode`.
@@ -214,6 +216,26 @@ pub trait Service:
         inspection: Inspection,
         deadline: Instant,
     ) -> Future<String> {
+        not_served()
+    }
+
+    /// Reads a page of the timers and messages that have not succeeded, and returns the reply as JSON.
+    fn list_failed_work(
+        self: Arc<Self>,
+        fsm: String,
+        page: Inspection,
+        deadline: Instant,
+    ) -> Future<String> {
+        not_served()
+    }
+
+    /// Retries or drops timers and messages that have not succeeded.
+    fn change_failed_work(
+        self: Arc<Self>,
+        fsm: String,
+        entry: coracle_driver::failed_work::FailedWorkEntry,
+        deadline: Instant,
+    ) -> Future<coracle_client::FailedWorkChanged> {
         not_served()
     }
 
@@ -393,7 +415,7 @@ pub trait Service:
         deadline: Instant,
     ) -> Future<Checked<Upgraded>> {
         match mode {
-            UpgradeMode::Probation(_) => not_served(),
+            UpgradeMode::Probation(_) | UpgradeMode::DroppingTimers { .. } => not_served(),
             mode => self.upgrade(name, plugin, mode == UpgradeMode::Forced, deadline),
         }
     }

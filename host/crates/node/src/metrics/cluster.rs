@@ -39,10 +39,8 @@ impl Cluster {
                 "fsm_availability",
                 "1 if the fsm is in the state that the availability label names, otherwise 0",
             ),
-            work_problems: catalogue.gauges(
-                "cluster_work_problems",
-                "Fsms with stuck or recently dropped work",
-            ),
+            work_problems: catalogue
+                .gauges("cluster_work_problems", "Fsms with stuck or failed work"),
         }
     }
 

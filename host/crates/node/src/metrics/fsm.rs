@@ -34,6 +34,8 @@ pub(crate) struct Fsms {
     upgrade_needs: Family<FsmLimit, Fraction>,
     at_limit: Family<Fsm, Fraction>,
     dormant: Family<Fsm, Gauge>,
+    refused_timers: Family<Fsm, Gauge>,
+    failed_messages: Family<Fsm, Gauge>,
     rollback: Family<FsmResult, Gauge>,
     checks: Family<Kind, Counter>,
     tenant_commands: Family<Tenant, Counter>,
@@ -102,6 +104,8 @@ impl Fsms {
             at_limit: c.fractions("fsm_commands_at_limit_ratio", "Fraction of the last 16 commands that exceeded \
                  a limit"),
             dormant: c.gauges("fsm_dormant_timers", "Timers that have failed, and wait for an upgrade"),
+            refused_timers: c.gauges("fsm_refused_timers", "Timers that have refused, and wait for an operator"),
+            failed_messages: c.gauges("fsm_failed_messages", "Messages that have failed, and wait for an operator"),
             rollback: c.gauges(
                 "fsm_automatic_rollback",
                 "1 if the fsm's latest change was an upgrade that triggered an automatic rollback, by result of \
@@ -164,6 +168,8 @@ impl Fsms {
             &self.snapshot_index,
             &self.unexportable,
             &self.dormant,
+            &self.refused_timers,
+            &self.failed_messages,
         ] {
             family.clear();
         }
@@ -277,6 +283,17 @@ impl Fsms {
             .as_ref()
             .map_or(0, |tables| tables.timers.dormant);
         set(&self.dormant, &fsm, dormant);
+        let kept = worker.tables.as_ref();
+        set(
+            &self.refused_timers,
+            &fsm,
+            kept.map_or(0, |kept| kept.timers.refused),
+        );
+        set(
+            &self.failed_messages,
+            &fsm,
+            kept.map_or(0, |kept| kept.failed_messages),
+        );
         for (result, rollback) in [
             ("done", AutomaticRollback::Done),
             ("failed", AutomaticRollback::Failed),

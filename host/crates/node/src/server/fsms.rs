@@ -6,7 +6,6 @@
 
 mod bundles;
 pub(super) mod checks;
-mod dropped;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;

@@ -312,7 +312,7 @@ impl Monitor {
             || self.leads_with_dormant_timers(group)
             || status.is_frozen()
             || status.pause.is_paused()
-            || self.has_dropped_work(&status)
+            || self.leads_with_failed_work(&status)
             || self.leads_misplaced(directory, fsm)
             || !LimitFindings::among([(name, fsm)], &self.cluster, &self.fsms).is_empty()
     }

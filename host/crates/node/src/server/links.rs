@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use coracle_client::FsmLinks;
 use coracle_driver::directory::{DirectoryCommand, LinkStep};
+use coracle_driver::failed_work::{FailedWorkEntry, WorkAction, WorkSelection};
 use coracle_driver::links::{LinkEntry, Receiver, Route, Sender};
 use coracle_driver::operations::OperationKind;
 use coracle_proto::GroupId;
@@ -28,6 +29,7 @@ use crate::api::ApiError;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::data::methods::Methods;
+use crate::server::failed_work::FailedWork;
 use crate::server::features::Features;
 use crate::server::operations::{Operations, Support};
 use crate::server::relays::RelayManager;
@@ -50,6 +52,7 @@ pub(crate) struct Links {
     relays: Arc<RelayManager>,
     reader: Arc<LinkReader>,
     operations: Arc<Operations>,
+    failed_work: Arc<FailedWork>,
 }
 
 impl Links {
@@ -60,6 +63,7 @@ impl Links {
         relays: &Arc<RelayManager>,
         reader: &Arc<LinkReader>,
         operations: &Arc<Operations>,
+        failed_work: &Arc<FailedWork>,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
@@ -70,6 +74,7 @@ impl Links {
             relays: Arc::clone(relays),
             reader: Arc::clone(reader),
             operations: Arc::clone(operations),
+            failed_work: Arc::clone(failed_work),
         })
     }
 
@@ -267,8 +272,31 @@ impl Links {
         deadline: Instant,
     ) -> Result<FsmLinks, ApiError> {
         let link = name.link.to_owned();
-        self.propose(name, LinkEntry::Retry { link }, deadline)
-            .await
+        let group = self.group_of(name.fsm, deadline).await?;
+        let links = self
+            .propose(name, LinkEntry::Retry { link }, deadline)
+            .await?;
+        // Failed messages need an entry of their own, because the host also proposes `Retry` without a request.
+        let ends = self.reader.ends(group, deadline).await;
+        if !ends
+            .map_err(Failure::in_doubt)?
+            .failed_messages
+            .contains_key(name.link)
+        {
+            return Ok(links);
+        }
+        let entry = FailedWorkEntry {
+            action: WorkAction::Retry {
+                resends_unknown: false,
+            },
+            selection: WorkSelection {
+                link: Some(name.link.to_owned()),
+                ..WorkSelection::default()
+            },
+        };
+        let retried = self.failed_work.change(name.fsm, entry, deadline).await;
+        retried.map_err(Failure::in_doubt)?;
+        Ok(self.reader.show(name.fsm, group, deadline).await.0)
     }
 
     pub(crate) async fn drop_answers(

@@ -14,7 +14,7 @@
 //! | `health` | node and cluster health |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; cluster membership |
 //! | `clocks`, `links`, `placement`, `security` | clock checks; links; replica placement; tokens, tenants, certificates and auditing |
-//! | `relays`, `operations` | message delivery; restores and removals in progress |
+//! | `relays`, `operations`, `failed_work` | message delivery; restores and removals in progress; kept timers and messages |
 //! | `adoption`, `data`, `features`, `hooks`, `repair`, `configurator` | the cluster version; commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
 //! | `components` | all of the components below, in one value |
 //! | `router`, `dispatch` | forwarding to leaders; dispatch of consensus output |
@@ -42,6 +42,7 @@ mod data;
 mod deploy;
 mod dispatch;
 mod epochs;
+mod failed_work;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod features;

@@ -273,6 +273,22 @@ impl Replicas {
             .await
     }
 
+    /// Like [`host_entry`](Self::host_entry), for an entry whose outcome has a result.
+    pub(crate) async fn host_entry_with_result(
+        &self,
+        group: GroupId,
+        entry: Body,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
+        self.check_entry(group, &entry)?;
+        let propose = |waiter| Event::ProposeHost {
+            group,
+            entry,
+            waiter: Some(waiter),
+        };
+        self.inbox.request(deadline, propose).await
+    }
+
     /// Like [`host_entry`](Self::host_entry), under the conditions of [`Event::ProposeRevision`].
     pub(crate) async fn revision_entry(
         &self,
@@ -305,7 +321,10 @@ impl Replicas {
         if *entry != Body::Retire {
             self.check_not_retired(group)?;
         }
-        if matches!(entry, Body::Activate(_) | Body::Checkpoint | Body::Export) {
+        if matches!(
+            entry,
+            Body::Activate(_) | Body::ActivateDroppingTimers(_) | Body::Checkpoint | Body::Export
+        ) {
             self.check_filled(group)?;
         }
         Ok(())

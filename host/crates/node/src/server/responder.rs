@@ -229,6 +229,7 @@ async fn execute(services: &Services, from: NodeId, call: Call) -> Result<CallRe
         OpenSession(request) => services.commands.open_here(request, deadline).await?,
         Query(request) => services.queries.query_here(request, deadline).await?,
         Inspect(request) => services.inspector.inspect_here(request, deadline).await?,
+        ChangeFailedWork(request) => services.failed_work.change_here(request, deadline).await?,
         ReadPoint(request) => parts.replicas.read_point_here(request, deadline).await?,
         Directory(request) => parts.replicas.encoded_here(request, deadline).await?,
 
@@ -248,6 +249,7 @@ async fn execute(services: &Services, from: NodeId, call: Call) -> Result<CallRe
         Export(request) => services.checkpoints.export_here(request.group, deadline).await?,
         Restore(request) => services.restores.restore_here(request, deadline).await?,
         UpgradeBy(request) => services.upgrades.upgrade_here_by(request, deadline).await?,
+        UpgradeDroppingTimers(request) => services.upgrades.upgrade_dropping_timers_here(request, deadline).await?,
         RestoreBy(request) => services.restores.restore_here_by(request, deadline).await?,
         CancelRestore(request) => services.cancellations.cancel_here(request, deadline).await?,
         PlanCreation(request) => services.creator.plan(request, deadline).await?,

@@ -22,7 +22,7 @@ use coracle_client::{
 };
 use coracle_client::{AvailabilityList, BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
-use coracle_client::{Expected, FsmLinks, HookHosts, SetLink};
+use coracle_client::{Expected, FailedWorkChanged, FsmLinks, HookHosts, SetLink};
 use coracle_client::{
     FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, UpgradeStatus, Way,
 };
@@ -32,6 +32,7 @@ use coracle_contract::Digest;
 use coracle_contract::Schema;
 use coracle_driver::directory::{AuditedOperation, Scope};
 use coracle_driver::events::Page;
+use coracle_driver::failed_work::FailedWorkEntry;
 use coracle_driver::shares::weight;
 use coracle_runtime::CONTRACTS;
 use futures_util::stream::BoxStream;
@@ -83,6 +84,10 @@ impl Service for Services {
             = queries.query(&fsm, query, options, deadline);
         fn inspect(fsm: String, inspection: Inspection, deadline: Instant) -> String
             = inspector.inspect(&fsm, inspection, deadline);
+        fn list_failed_work(fsm: String, page: Inspection, deadline: Instant) -> String
+            = failed_work.list(&fsm, page, deadline);
+        fn change_failed_work(fsm: String, entry: FailedWorkEntry, deadline: Instant) -> FailedWorkChanged
+            = failed_work.change(&fsm, entry, deadline);
         fn barrier(fsm: String, deadline: Instant) -> Barrier = queries.barrier(fsm, deadline);
         fn put_plugin(
             caller: Caller, digest: DigestHex, bytes: Bytes, deadline: Instant

@@ -40,6 +40,7 @@ use crate::server::deploy::starts::StartMonitor;
 use crate::server::deploy::trials::Trials;
 use crate::server::deploy::upgrades::Upgrades;
 use crate::server::deploy::verifier::Verifier;
+use crate::server::failed_work::FailedWork;
 use crate::server::features::Features;
 use crate::server::health::Monitor;
 use crate::server::health::scrape::Scraper;
@@ -82,6 +83,7 @@ pub(crate) struct Services {
     pub(crate) commands: Arc<Commands>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) inspector: Arc<Inspector>,
+    pub(crate) failed_work: Arc<FailedWork>,
     pub(crate) methods: Arc<Methods>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) waits: Arc<Waits>,
@@ -192,11 +194,14 @@ impl Services {
             &operations,
         );
         let restores = Restores::new(&parts, &features, &locks, &revisions);
+        let inspector = Inspector::new(&parts, &throttle);
+        let failed_work = FailedWork::new(&parts, &features, &inspector);
         Arc::new(Self {
             rewinds: TimeCorrector::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
             queries: Queries::new(&parts, &throttle, &meter),
-            inspector: Inspector::new(&parts, &throttle),
+            inspector,
+            failed_work: Arc::clone(&failed_work),
             links: Links::new(
                 &parts,
                 &features,
@@ -204,6 +209,7 @@ impl Services {
                 &relays,
                 &link_reader,
                 &operations,
+                &failed_work,
             ),
             methods,
             slow: SlowLog::new(&parts, noticed),

@@ -111,7 +111,7 @@ fn every_display_counts_unavailable_and_under_replicated_fsms() {
 }
 
 #[test]
-fn dropped_work_degrades_health_but_does_not_block_a_wait() {
+fn failed_work_degrades_health_but_does_not_block_a_wait() {
     let mut cluster = probe::start(1, "");
     let dropped = || {
         metric(
@@ -126,14 +126,31 @@ fn dropped_work_degrades_health_but_does_not_block_a_wait() {
         "schedule",
         json!({"method": "nope", "id": 1, "ms": 0}),
     );
-    wait_for_health(&cluster, 1, &["probe: messages or timers were dropped"]);
+    wait_for_health(
+        &cluster,
+        1,
+        &["probe: messages or timers have not succeeded"],
+    );
     assert_eq!(dropped(), 1.0);
-    has(&ok(&cluster, "health --wait 1m"), "were dropped");
+    has(&ok(&cluster, "health --wait 1m"), "have not succeeded");
 
     ok(&cluster, "snapshot take probe");
     cluster.stop(1);
     cluster.start_node(1);
-    has(&ok(&cluster, "health --wait 1m"), "were dropped");
+    wait_for_health(
+        &cluster,
+        1,
+        &["probe: messages or timers have not succeeded"],
+    );
+
+    ok(&cluster, "failed drop probe --all");
+    eventually("the cluster to be healthy", || {
+        let said = cluster.coracle(&["health"]);
+        said.status
+            .success()
+            .then_some(())
+            .ok_or(format!("{said:?}"))
+    });
 }
 
 #[test]

@@ -32,6 +32,9 @@ pub(super) const ROWS: &[Row] = &[
     row("DELETE /v1/fsms/{fsm}/senders/{sender}/{link}", FIRST[1], RECEIVER, TheCluster, unlink),
     row("POST /v1/fsms/{fsm}/links/{link}/retry", LATEST, LINKED, TheCluster, lists),
     row("DELETE /v1/fsms/{fsm}/links/{link}/answers", LATEST, LINKED, TheCluster, lists),
+    row("GET /v1/fsms/{fsm}/failed", "none", LINKED, TheCluster, |trial| trial.compare(trial.request(), &[]).into()),
+    row("POST /v1/fsms/{fsm}/failed/retry", "none", LINKED, TheCluster, changes_no_failed_work),
+    row("POST /v1/fsms/{fsm}/failed/drop", "none", LINKED, TheCluster, changes_no_failed_work),
 ];
 
 fn request(trial: &Trial<'_>) -> Request {
@@ -51,6 +54,13 @@ fn has_link(leader: &Leader, link: &str) -> bool {
 }
 
 /// The bank sends nothing, so the answer is all that can be checked.
+fn changes_no_failed_work(trial: &Trial<'_>) -> Vec<Answer> {
+    let answer = trial.send(&trial.request().json(&json!({"link": LATEST})));
+    answer
+        .check(|response| equal(&response.json()["messages"], &json!(0)))
+        .into()
+}
+
 fn lists(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = trial.send(&request(trial)).check(|response| {
         let shown = &response.json()["outgoing"][0];

@@ -17,6 +17,7 @@ impl MethodModel {
             pending: tables.timers.pending,
             next: tables.timers.next,
             dormant: tables.timers.dormant,
+            refused: tables.timers.refused,
             failed: tables.timers.failed,
             events: tables.events,
             event_bytes: spec.limits.event_bytes,

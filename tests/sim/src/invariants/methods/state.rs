@@ -33,6 +33,8 @@ pub(super) struct Timer {
     pub(super) number: u64,
     pub(super) command: String,
     pub(super) is_dormant: bool,
+    /// Whether the timer is dormant because its method has refused or waited. No upgrade revives such a timer.
+    pub(super) is_refused: bool,
 }
 
 /// A command that has succeeded so far.
@@ -63,6 +65,7 @@ impl State {
             number: self.timers_set,
             command: command.into(),
             is_dormant: false,
+            is_refused: false,
         });
     }
 

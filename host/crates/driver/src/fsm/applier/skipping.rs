@@ -12,7 +12,6 @@ use crate::fsm::outbox::Outbox;
 use crate::fsm::replicated::Phase;
 use crate::fsm::stop::StopReason;
 use crate::fsm::verdict::Verdict;
-use crate::links::LinkEntry;
 use crate::payload::{Body, retires, skipped_by};
 
 impl Applier {
@@ -54,10 +53,10 @@ impl Applier {
     }
 
     /// Applies the entry at `position` that skips the entry `index`. The skip itself took effect at the commit.
-    pub(super) fn finish_skip(&mut self, position: LogId, time: u64, index: Index) -> Verdict {
+    pub(super) fn finish_skip(&mut self, position: LogId, index: Index) -> Verdict {
         // Pause the links, because a lost replica may have applied the skipped entry and sent its messages.
         if let Some(host_state) = self.replicated.host_state_mut() {
-            host_state.apply_link(position, time, &LinkEntry::HoldAll);
+            host_state.hold_links(position);
         }
         // Another replica may have taken the checkpoint between the two entries with the skipped entry's effects. That
         // replica is halted until it can fetch a newer snapshot.

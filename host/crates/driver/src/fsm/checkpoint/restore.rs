@@ -234,6 +234,7 @@ impl Checkpoint<'_> {
         if next.spec().is_none() {
             next.begin(self.environment, schema);
             next.run(&host.spec);
+            let version = next.version();
             if let Some(state) = next.host_state_mut() {
                 // The fsm has no state yet, so create a queue for each link that the directory lists. `replace_links`
                 // below then pauses these queues, as it would for an existing fsm. It also keeps their retry periods,
@@ -246,7 +247,7 @@ impl Checkpoint<'_> {
                         link,
                         route,
                     };
-                    state.apply_link(self.position, self.environment.time, &entry);
+                    state.apply_link(self.position, self.environment.time, &entry, version);
                 }
             }
         }

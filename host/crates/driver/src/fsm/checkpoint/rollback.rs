@@ -44,10 +44,6 @@ impl Checkpoint<'_> {
         let stranded = next_state
             .host_state_mut()
             .map_or(0, |state| state.drop_stranded(schema));
-        if stranded > 0 {
-            // This entry's snapshot is written before its dropped work is counted.
-            next_state.record_drop(entry.time);
-        }
         next_state.begin(entry, schema);
         let file = match &rollback.state {
             StateAfter::Present {

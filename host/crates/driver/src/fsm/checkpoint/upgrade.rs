@@ -3,7 +3,7 @@
 use coracle_contract::rows::Rows;
 use coracle_contract::{MachineSpec, Schema};
 
-use super::refusals::{check_links, has_timers, refusal, too_many_rows};
+use super::refusals::{check_links, check_timers, has_timers, refusal, too_many_rows};
 use super::types::{Checkpoint, Conclusion};
 use crate::fsm::instance::FrozenImage;
 use crate::fsm::replicated::ReplicatedState;
@@ -12,11 +12,12 @@ use crate::fsm::verdict::Verdict;
 use crate::task::Step;
 
 impl Checkpoint<'_> {
-    /// Replaces the state machine.
+    /// Replaces the state machine. With `drops_timers`, the timers whose method the new plugin lacks are dropped.
     pub(super) fn activate(
         &mut self,
         old: &MachineSpec,
         new: &MachineSpec,
+        drops_timers: bool,
     ) -> Result<Conclusion, StepError> {
         if !self.context.machines.has(&new.plugin) {
             return Err(StopReason::PluginMissing(new.plugin).into());
@@ -37,6 +38,10 @@ impl Checkpoint<'_> {
         let schema = self.context.machines.schema(new);
         let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
         check_links(&next, schema.as_deref())?;
+        if drops_timers && let Some(host_state) = next.host_state_mut() {
+            host_state.drop_stranded(schema.as_deref());
+        }
+        check_timers(&next, self.guest.schema().as_deref(), schema.as_deref())?;
         self.check_durations(&next, new, schema.as_deref())?;
         let timers = next
             .host_state()

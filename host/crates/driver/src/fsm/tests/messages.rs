@@ -4,7 +4,7 @@ mod answers;
 mod couriers;
 mod deliveries;
 mod drains;
-mod dropped;
+mod failed;
 mod fairness;
 mod hooks;
 mod restores;

@@ -8,6 +8,7 @@ use super::Turn;
 use super::availability::Availability;
 use super::hand_over::HandOver;
 use super::replica::Replica;
+use crate::failed_work::WorkAction;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::payload::Body;
@@ -35,6 +36,7 @@ pub(super) fn host_entry_refusal(
         entry,
         Body::Migration(MigrationEntry::Abort { .. } | MigrationEntry::Release { .. })
     );
+    let drops_work = matches!(entry, Body::FailedWork(entry) if entry.action == WorkAction::Drop);
     // A frozen or sealed fsm must be able to finish its operation on a nearly full disk.
     let finishes_operation =
         matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
@@ -44,7 +46,7 @@ pub(super) fn host_entry_refusal(
         Availability::NoRoom | Availability::Starved => replica.refusal(),
         _ => hand_over
             .disk_space_refusal(replica, turn)
-            .filter(|_| !ends_link && !deletes_tables && !finishes_operation),
+            .filter(|_| !ends_link && !deletes_tables && !drops_work && !finishes_operation),
     };
     // A quarantined leader may still propose the entries that end its quarantine: an automatic checkpoint, which gives
     // it another replica's snapshot to fetch, and the fsm's removal.

@@ -313,6 +313,9 @@ struct Upgrade {
     /// Rolls the upgrade back automatically if too many calls fail.
     #[serde(default)]
     probation: Option<Probation>,
+    /// Drops the timers whose method the new plugin lacks. Otherwise such timers make the upgrade fail.
+    #[serde(default)]
+    drop_timers: bool,
 }
 
 async fn upgrade(
@@ -325,8 +328,19 @@ async fn upgrade(
 ) -> Result<Json<Checked<Upgraded>>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let Upgrade { plugin, probation } = request::json(&body)?;
+    let Upgrade {
+        plugin,
+        probation,
+        drop_timers,
+    } = request::json(&body)?;
     let mode = match (is_forced(query)?, probation) {
+        (is_forced, None) if drop_timers => UpgradeMode::DroppingTimers { is_forced },
+        (_, Some(_)) if drop_timers => {
+            return Err(bad_request(
+                "a rollback cannot bring back dropped timers: omit `probation` or `drop_timers`"
+                    .into(),
+            ));
+        }
         (true, None) => UpgradeMode::Forced,
         (false, None) => UpgradeMode::Rehearsed,
         (false, Some(probation)) => UpgradeMode::Probation(probation),

@@ -157,7 +157,7 @@ fn names(path: TablePath) -> Result<(String, String), ApiError> {
     Ok((fsm_name(Ok(Path(fsm)))?, table))
 }
 
-fn limit(given: Option<u16>) -> Result<u16, ApiError> {
+pub(super) fn limit(given: Option<u16>) -> Result<u16, ApiError> {
     match given.unwrap_or(DEFAULT_PAGE_ITEMS) {
         limit @ 1..=MAX_PAGE_ITEMS => Ok(limit),
         limit => Err(bad_request(format!(
@@ -166,7 +166,10 @@ fn limit(given: Option<u16>) -> Result<u16, ApiError> {
     }
 }
 
-fn cursor<const N: usize>(name: &str, given: Option<String>) -> Result<Option<[u64; N]>, ApiError> {
+pub(super) fn cursor<const N: usize>(
+    name: &str,
+    given: Option<String>,
+) -> Result<Option<[u64; N]>, ApiError> {
     let Some(text) = given else {
         return Ok(None);
     };

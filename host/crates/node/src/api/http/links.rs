@@ -62,7 +62,7 @@ pub(super) fn operations() -> Vec<Operation> {
             retry,
             "retryLink",
             "Immediately retries a link's \
-             pending messages and dormant answers (failed callbacks).",
+             pending messages, its refused and failed messages, and its dormant answers (failed callbacks).",
         ),
         delete(
             DEPLOY,

@@ -128,6 +128,23 @@ impl Inspector {
                 self.reply(group, move || Ok(pages::timers(&timers, limit)))
                     .await
             }
+            Inspection::FailedWork {
+                selection,
+                after,
+                limit,
+            } => {
+                self.admit_at_leader(group, deadline).await?;
+                let (cluster, limit) = (Arc::clone(&self.cluster), usize::from(limit));
+                let list = move |worker: &Worker| {
+                    charged(&cluster, group, || {
+                        worker.failed_work(&selection, after, limit + 1)
+                    })
+                };
+                let listed = self.fsms.visit(group, false, list, deadline).await?;
+                let listed = listed.ok_or(InspectionError::NotRunning)?;
+                self.reply(group, move || Ok(pages::failed_work(listed, limit)))
+                    .await
+            }
         }
     }
 

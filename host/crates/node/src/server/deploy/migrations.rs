@@ -93,7 +93,7 @@ impl Migrations {
     pub(super) async fn change_plugin(
         &self,
         group: GroupId,
-        intent: Intent,
+        mut intent: Intent,
         (current_spec, mut commit_index): (MachineSpec, Index),
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
@@ -113,6 +113,9 @@ impl Migrations {
                 .await?
                 .index;
         }
+        self.plans
+            .check_timers(group, &mut intent, deadline)
+            .await?;
         if current_spec.plugin == intent.plugin
             || !self.needs_operation(group, &intent, deadline).await?
         {

@@ -6,6 +6,7 @@
 mod misread_calls;
 mod outline;
 mod rejected_calls;
+mod removed_methods;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -172,6 +173,9 @@ impl Plans {
             .await?
         {
             plan.refusal.get_or_insert(format!("the plugin {cause}"));
+        }
+        if let Some(cause) = self.removed_timer_method(group, plugin, deadline).await? {
+            plan.refusal.get_or_insert(cause);
         }
         let contract = self.cluster.directory().contract_or(&current_spec.contract);
         let spec = MachineSpec {
@@ -381,7 +385,9 @@ impl Plans {
     fn timers(&self, group: GroupId) -> u64 {
         let status = self.cluster.workers.get(group);
         let tables = status.as_ref().and_then(|status| status.tables.as_ref());
-        tables.map_or(0, |tables| tables.timers.pending + tables.timers.dormant)
+        tables.map_or(0, |tables| {
+            tables.timers.pending + tables.timers.dormant + tables.timers.refused
+        })
     }
 
     /// Counts the timers for which `plugin` has no method. This takes a snapshot if the fsm has any timers.

@@ -234,8 +234,9 @@ impl Replays {
                 Some(body) if body.restored_upload().is_some() => after = entry.index,
                 // This is a change of limits, or the upgrade itself. Neither needs handling here, because snapshots of
                 // other plugins are filtered out below.
-                Some(Body::Activate(spec)) if spec.plugin == running_plugin => {}
-                Some(Body::Activate(_) | Body::Rollback(_)) => {
+                Some(Body::Activate(spec) | Body::ActivateDroppingTimers(spec))
+                    if spec.plugin == running_plugin => {}
+                Some(Body::Activate(_) | Body::ActivateDroppingTimers(_) | Body::Rollback(_)) => {
                     after = entry.index;
                 }
                 _ => {}

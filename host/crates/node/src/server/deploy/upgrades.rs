@@ -86,7 +86,17 @@ impl Upgrades {
             Digest(plugin.0),
         );
         self.revisions.check_unlocked(group)?;
-        let verification = match mode == UpgradeMode::Forced {
+        let drops_timers = matches!(mode, UpgradeMode::DroppingTimers { .. });
+        if drops_timers {
+            self.features
+                .require_version("dropping timers in an upgrade", deadline)
+                .await?;
+        }
+        let is_forced = matches!(
+            mode,
+            UpgradeMode::Forced | UpgradeMode::DroppingTimers { is_forced: true }
+        );
+        let verification = match is_forced {
             true => forced(),
             false => {
                 self.verifier
@@ -112,11 +122,16 @@ impl Upgrades {
                 .check_refill((&name, group), plugin, false, deadline)
                 .await?;
         }
-        let upgraded = if self
+        let has_history = self
             .revisions
             .is_history_enabled(changes_plugin, deadline)
-            .await
-        {
+            .await;
+        let upgraded = if drops_timers {
+            let here = |request| self.upgrade_dropping_timers_here(request, deadline);
+            self.router
+                .change(request::UpgradeDroppingTimers(upgrade, by), deadline, here)
+                .await
+        } else if has_history {
             let here = |request| self.upgrade_here_by(request, deadline);
             self.router
                 .change(request::UpgradeBy(upgrade, by, probation), deadline, here)
@@ -223,6 +238,32 @@ impl Upgrades {
         request::UpgradeBy(upgrade, by, probation): request::UpgradeBy,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
+        self.change_here(upgrade, by, Change::Upgrade { probation }, deadline)
+            .await
+    }
+
+    pub(crate) async fn upgrade_dropping_timers_here(
+        self: &Arc<Self>,
+        request::UpgradeDroppingTimers(upgrade, by): request::UpgradeDroppingTimers,
+        deadline: Instant,
+    ) -> Result<AppliedEntry, Failure> {
+        let dropped = Vec::new();
+        self.change_here(
+            upgrade,
+            by,
+            Change::UpgradeDroppingTimers { dropped },
+            deadline,
+        )
+        .await
+    }
+
+    async fn change_here(
+        self: &Arc<Self>,
+        upgrade: request::Upgrade,
+        by: Author,
+        change: Change,
+        deadline: Instant,
+    ) -> Result<AppliedEntry, Failure> {
         let request::Upgrade {
             group,
             name,
@@ -232,11 +273,7 @@ impl Upgrades {
         self.replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
-        let intent = Intent {
-            change: Change::Upgrade { probation },
-            plugin,
-            by,
-        };
+        let intent = Intent { change, plugin, by };
         self.migrations.check_compatible(group, &intent)?;
         self.plans
             .check_refill((&name, group), plugin, false, deadline)

@@ -479,7 +479,6 @@ impl Actor for WorkerActor {
         }
         self.keep_snapshots(&reports);
         self.notify_link_changes(&status);
-        super::dropped::log(&self.reports.cluster, &self.published(), &status);
         // Publish the status before the answers, because a client may read it immediately.
         self.reports
             .cluster

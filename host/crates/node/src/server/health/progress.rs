@@ -1,9 +1,9 @@
-//! Detects commands, timers and moves that make no progress on this node, and work that was dropped.
+//! Detects commands, timers and moves that make no progress on this node, and failed work.
 //!
 //! Stuck work causes no events, so a task samples the groups that this node leads. Sampling wakes no idle group.
 //!
-//! A *move* relocates a replica to another node. *Dropped* work is a timer or message that was given up without
-//! notifying the fsm.
+//! A *move* relocates a replica to another node. *Failed* work is a refused timer or a failed message, which waits
+//! for an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -101,9 +101,11 @@ impl Monitor {
             && fsm.present() != directory.wanted(fsm)
     }
 
-    pub(super) fn has_dropped_work(&self, status: &WorkerStatus) -> bool {
-        let (totals, now) = (&status.totals, self.cluster.time.now());
-        totals.last_drop.is_some_and(|time| time.is_recent(now))
+    /// Only the leader reports failed work, because a follower may not have applied its retry yet.
+    pub(super) fn leads_with_failed_work(&self, status: &WorkerStatus) -> bool {
+        let tables = status.tables.as_ref();
+        tables.is_some_and(|tables| tables.timers.refused > 0 || tables.failed_messages > 0)
+            && self.cluster.leaders.is_local(status.group)
     }
 
     fn has_overdue_timer(&self, status: &WorkerStatus) -> bool {
@@ -136,8 +138,8 @@ impl Monitor {
                 .collect(),
             moves: moves.map(|(group, reason)| (group.0, reason)).collect(),
             misplaced: samples.misplaced.for_at_least(MOVE_GRACE, now),
-            dropped: workers
-                .filter(|status| self.has_dropped_work(status))
+            failed: workers
+                .filter(|status| self.leads_with_failed_work(status))
                 .map(|status| status.group.0)
                 .collect(),
             messages: BTreeSet::new(),

@@ -48,7 +48,7 @@ impl FindingKind {
                 Degraded,
                 "timers have failed, and are dormant".into(),
                 "`coracle fsm show` shows the reason; the timers are retried after an upgrade, a rollback or a \
-                 change of limits",
+                 change of limits, or by `coracle failed retry`",
             ),
             Self::Probation(AutomaticRollback::Done) => (
                 Degraded,

@@ -1,14 +1,13 @@
-//! The grace periods for stuck work, and the findings about work that is stuck or was dropped.
+//! The grace periods for stuck work, and the findings about work that is stuck or has failed.
 //!
-//! A *move* relocates a replica to another node. *Dropped* work is a timer or message that was given up without
-//! notifying the fsm.
+//! A *move* relocates a replica to another node. *Failed* work is a refused timer or a failed message, which waits
+//! for an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coracle_client::{Condition, Finding, Health};
 use coracle_driver::directory::DirectoryState;
-use coracle_driver::fsm::DROP_REPORT_PERIOD;
 use coracle_proto::GroupId;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +26,7 @@ pub(super) const MOVE_GRACE: Duration = Duration::from_secs(120);
 /// The maximum number of findings about moves. Each distinct reason has a finding.
 const MAX_MOVE_FINDINGS: usize = 16;
 
-/// The groups whose work has exceeded a grace period, or was dropped recently.
+/// The groups whose work has exceeded a grace period, or has failed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct WorkReport {
@@ -38,7 +37,7 @@ pub(super) struct WorkReport {
     pub(super) moves: BTreeMap<u64, String>,
     /// Unfinished moves to named nodes, which may still be copying data.
     pub(super) misplaced: BTreeSet<u64>,
-    pub(super) dropped: BTreeSet<u64>,
+    pub(super) failed: BTreeSet<u64>,
 }
 
 /// The names of the affected fsms in the whole cluster. Stuck commands count toward availability instead.
@@ -47,7 +46,7 @@ pub(super) struct WorkProblems<'a> {
     timers: BTreeSet<&'a str>,
     messages: BTreeSet<&'a str>,
     moves: BTreeMap<&'a str, &'a str>,
-    dropped: BTreeSet<&'a str>,
+    failed: BTreeSet<&'a str>,
 }
 
 impl<'a> WorkProblems<'a> {
@@ -65,9 +64,7 @@ impl<'a> WorkProblems<'a> {
             problems
                 .messages
                 .extend(work.messages.iter().filter_map(name));
-            problems
-                .dropped
-                .extend(work.dropped.iter().filter_map(name));
+            problems.failed.extend(work.failed.iter().filter_map(name));
             for fsm in work
                 .misplaced
                 .iter()
@@ -93,7 +90,7 @@ impl<'a> WorkProblems<'a> {
             ("timers", self.timers.len()),
             ("messages", self.messages.len()),
             ("moves", self.moves.len()),
-            ("dropped", self.dropped.len()),
+            ("dropped", self.failed.len()),
         ]
     }
 
@@ -120,13 +117,10 @@ impl<'a> WorkProblems<'a> {
             "`coracle timers FSM` lists them. Timers catch up after an outage; otherwise set fewer or cheaper timers",
         );
         add(
-            &self.dropped,
-            &format!(
-                "messages or timers were dropped in the last {} minutes, without a callback",
-                DROP_REPORT_PERIOD.as_secs() / 60
-            ),
-            "`coracle fsm show FSM` and the log of the fsm's leader show the reason. Repeat the work if it is \
-             still needed",
+            &self.failed,
+            "messages or timers have not succeeded, and wait for an operator",
+            "`coracle failed list FSM` shows them with their reasons. Fix the cause and run `coracle failed retry`, \
+             or discard them with `coracle failed drop`",
         );
         let mut by_reason = BTreeMap::<&str, BTreeSet<&str>>::new();
         for (&fsm, &reason) in &self.moves {
@@ -157,7 +151,7 @@ mod tests {
     fn problems_with_work_degrade_the_cluster_but_do_not_block_a_wait() {
         let problems = WorkProblems {
             timers: ["a"].into(),
-            dropped: ["b"].into(),
+            failed: ["b"].into(),
             moves: [("c", "no room"), ("d", "no room")].into(),
             ..WorkProblems::default()
         };

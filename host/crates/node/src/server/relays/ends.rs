@@ -25,6 +25,8 @@ pub(crate) struct Ends {
     pub(crate) answers: BTreeMap<String, (u64, u64)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) answer_bytes: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) failed_messages: BTreeMap<String, u64>,
     pub(crate) last_errors: BTreeMap<String, String>,
     pub(crate) is_paused: bool,
     /// If the request for this summary named a queue: the range of its unacknowledged messages.
@@ -83,7 +85,7 @@ impl Ends {
             acknowledged: end.acknowledged,
             applied: end.applied(),
         });
-        let answers = view.answers.iter();
+        let (answers, failed) = (view.answers.iter(), view.links.failed().totals());
         Self {
             index: view.index,
             is_paused: view.is_paused,
@@ -94,6 +96,9 @@ impl Ends {
                 })
                 .collect(),
             incoming: incoming.collect(),
+            failed_messages: failed
+                .map(|(link, failed)| (link.clone(), failed.count))
+                .collect(),
             answer_bytes: answers
                 .clone()
                 .map(|(link, answers)| (link.clone(), answers.bytes))

@@ -33,6 +33,7 @@ pub(crate) fn list(directory: &DirectoryState, fsm: &str, group: GroupId, ends: 
         (shown.name, shown.state) = (name.clone(), LinkState::Closed);
         (shown.answers, shown.dormant_answers) =
             ends.answers.get(name).copied().unwrap_or_default();
+        shown.failed_messages = ends.failed_messages.get(name).copied().unwrap_or(0);
         shown.last_error = ends.last_errors.get(name).cloned();
         let waits_for_receiver = shown
             .last_error

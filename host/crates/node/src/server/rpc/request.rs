@@ -11,6 +11,7 @@ use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Probation, Scope};
 use coracle_driver::divergence::{ChainReport, ChainVerdict};
 use coracle_driver::events::{Page, Start};
+use coracle_driver::failed_work::FailedWorkEntry;
 use coracle_driver::links::{LinkEntry, LinkRequest, LinkResponse, Sender, Span};
 use coracle_driver::rollback::Rollback;
 use coracle_driver::timekeeper::TimeResponse;
@@ -145,6 +146,8 @@ calls! {
     Survivor -> reply::JsonReply,
     AskReadiness -> reply::JsonReply,
     SetPaused -> AppliedEntry,
+    ChangeFailedWork -> Applied,
+    UpgradeDroppingTimers -> AppliedEntry,
 }
 
 /// Whether the node is ready for the newest cluster version. Only for nodes that support that version.
@@ -471,6 +474,17 @@ pub(crate) struct UpgradeBy(
     pub(crate) Author,
     pub(crate) Option<Probation>,
 );
+
+/// Like `UpgradeBy`, and drop the timers whose method the plugin lacks. Needs the cluster version 0.5.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct UpgradeDroppingTimers(pub(crate) Upgrade, pub(crate) Author);
+
+/// Retry or drop failed work, at the leader of the group. Needs the cluster version 0.5.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ChangeFailedWork {
+    pub(crate) group: GroupId,
+    pub(crate) entry: FailedWorkEntry,
+}
 
 /// Like `Restore`, but recorded in the fsm's history. Needs the feature `history`.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -1,11 +1,14 @@
-//! Builds replies of bounded size from rows and timers.
+//! Builds replies of bounded size from rows, timers and failed work.
 
 use std::collections::BTreeMap;
 
-use coracle_client::{FsmTable, PendingTimer, RowPage, StoredRow, TableList, TimerPage};
+use coracle_client::{
+    FailedWork, FailedWorkPage, FsmTable, PendingTimer, RowPage, StoredRow, TableList, TimerPage,
+};
 use coracle_contract::catalog::CATALOG;
 use coracle_contract::method_of;
 use coracle_contract::rows::{MAX_TABLES, ROW_OVERHEAD, Range, Rows};
+use coracle_driver::failed_work::FailedItems;
 use coracle_driver::fsm::ListedTimer;
 
 use super::error::InspectionError;
@@ -81,14 +84,39 @@ pub(super) fn timers(listed: &[ListedTimer], limit: usize) -> TimerPage {
             page.next = last.map(cursor);
             break;
         }
-        let (method, arguments) = timer.command.split_at(method_of(&timer.command).len());
         let mut shown = PendingTimer::default();
         (shown.due_ms, shown.dormant) = (timer.due / NANOS_PER_MILLI, timer.is_dormant);
-        shown.method = String::from_utf8_lossy(method).into_owned();
-        shown.arguments = String::from_utf8_lossy(arguments.trim_ascii_start()).into_owned();
+        shown.refused = timer.is_refused;
+        (shown.method, shown.arguments) = method_and_arguments(&timer.command);
         page.timers.push(shown);
         bytes += timer.command.len() as u64;
         last = Some(timer.position);
     }
     page
+}
+
+pub(super) fn failed_work(listed: FailedItems, limit: usize) -> FailedWorkPage {
+    let (mut page, mut bytes, mut last) = (FailedWorkPage::default(), 0, None);
+    page.total = listed.total;
+    for item in listed.items {
+        if page.items.len() >= limit || bytes >= INSPECTED_PAGE_BYTES {
+            page.next = last.map(cursor);
+            break;
+        }
+        bytes += (item.command.len() + item.reason.len()) as u64;
+        last = Some(item.position);
+        let mut shown = FailedWork::default();
+        (shown.id, shown.link) = (item.id, item.link);
+        (shown.method, shown.arguments) = method_and_arguments(&item.command);
+        shown.time_ms = item.time / NANOS_PER_MILLI;
+        (shown.outcome, shown.reason) = (item.outcome.name().to_owned(), item.reason);
+        page.items.push(shown);
+    }
+    page
+}
+
+fn method_and_arguments(command: &[u8]) -> (String, String) {
+    let (method, arguments) = command.split_at(method_of(command).len());
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    (text(method), text(arguments.trim_ascii_start()))
 }

@@ -43,6 +43,11 @@ pub(crate) enum Change {
         /// The losses for the history.
         dropped: Vec<Dropped>,
     },
+    /// An upgrade that drops the timers whose method the plugin lacks. Requires the cluster version 0.5.
+    UpgradeDroppingTimers {
+        /// The losses for the history.
+        dropped: Vec<Dropped>,
+    },
 }
 
 impl Intent {
@@ -61,11 +66,16 @@ impl Intent {
         matches!(self.change, Change::Rollback { .. })
     }
 
-    /// Whether the pending operation does all that this upgrade asks for, including its probation.
+    /// Whether the pending operation does all that this upgrade asks for, including its probation or its dropping of
+    /// timers.
     pub(super) fn joins(&self, pending: &Operation) -> bool {
-        let has_same_probation = self.change == Change::Upgrade { probation: None }
-            || Self::decode(&pending.request).is_ok_and(|first| first.change == self.change);
-        !pending.is_rollback && pending.plugin == self.plugin && has_same_probation
+        let drops_timers = |change: &Change| matches!(change, Change::UpgradeDroppingTimers { .. });
+        let has_same_terms = self.change == Change::Upgrade { probation: None }
+            || Self::decode(&pending.request).is_ok_and(|first| {
+                first.change == self.change
+                    || (drops_timers(&first.change) && drops_timers(&self.change))
+            });
+        !pending.is_rollback && pending.plugin == self.plugin && has_same_terms
     }
 
     /// Refuses a rollback that the history no longer allows.
@@ -78,7 +88,7 @@ impl Intent {
 
     pub(super) fn begin(&self) -> MigrationEntry {
         let dropped = match &self.change {
-            Change::Upgrade { .. } => Vec::new(),
+            Change::Upgrade { .. } | Change::UpgradeDroppingTimers { .. } => Vec::new(),
             Change::Rollback { fields, .. } => fields.clone(),
         };
         MigrationEntry::Begin {
@@ -112,6 +122,17 @@ impl Intent {
                         ..current_spec
                     }),
                 )
+            }
+            Change::UpgradeDroppingTimers { dropped } => {
+                let revision = Revision {
+                    dropped,
+                    ..draft(RevisionKind::Upgrade)
+                };
+                let spec = MachineSpec {
+                    plugin,
+                    ..current_spec
+                };
+                (revision, Body::ActivateDroppingTimers(spec))
             }
             Change::Rollback {
                 fields,
@@ -162,6 +183,16 @@ mod tests {
                 ("upgrade", intent(Change::Upgrade { probation })),
                 ("rollback", intent(rollback)),
             ],
+            Intent::encode,
+            |bytes| Intent::decode(bytes).unwrap(),
+        );
+        let dropped = vec![Dropped::Timers("ring".into())];
+        coracle_golden::check(
+            "../../golden/migration-requests.v2.hex",
+            &[(
+                "dropping-timers",
+                intent(Change::UpgradeDroppingTimers { dropped }),
+            )],
             Intent::encode,
             |bytes| Intent::decode(bytes).unwrap(),
         );

@@ -3,10 +3,11 @@
 use coracle_proto::GroupId;
 
 use super::{
-    Apply, Call, CancelRestore, CancelUpgrade, Checkpoint, Deliver, Describe, Events, Export,
-    Inspect, IsStuck, Keeps, LinkEnds, OpenSession, PauseCourier, PauseWrites, ProposeLink, Query,
-    ReadPoint, Recall, Restore, RestoreBy, Rewind, RollBack, Run, SetLimits, SetPaused, Skip,
-    Transfer, Try, TryWay, Upgrade, UpgradeBy, UpgradeStatus,
+    Apply, Call, CancelRestore, CancelUpgrade, ChangeFailedWork, Checkpoint, Deliver, Describe,
+    Events, Export, Inspect, IsStuck, Keeps, LinkEnds, OpenSession, PauseCourier, PauseWrites,
+    ProposeLink, Query, ReadPoint, Recall, Restore, RestoreBy, Rewind, RollBack, Run, SetLimits,
+    SetPaused, Skip, Transfer, Try, TryWay, Upgrade, UpgradeBy, UpgradeDroppingTimers,
+    UpgradeStatus,
 };
 
 impl Call {
@@ -44,6 +45,8 @@ impl Call {
             | Self::Transfer(Transfer { group, .. })
             | Self::Upgrade(Upgrade { group, .. })
             | Self::UpgradeBy(UpgradeBy(Upgrade { group, .. }, ..))
+            | Self::UpgradeDroppingTimers(UpgradeDroppingTimers(Upgrade { group, .. }, _))
+            | Self::ChangeFailedWork(ChangeFailedWork { group, .. })
             | Self::RestoreBy(RestoreBy(Restore { group, .. }, _))
             | Self::RollBack(RollBack { group, .. })
             | Self::Keeps(Keeps { group, .. })
@@ -178,6 +181,8 @@ impl Call {
             | Self::Transfer(_)
             | Self::Restore(_)
             | Self::UpgradeBy(_)
+            | Self::UpgradeDroppingTimers(_)
+            | Self::ChangeFailedWork(_)
             | Self::RestoreBy(_)
             | Self::RollBack(_)
             | Self::Skip(_)

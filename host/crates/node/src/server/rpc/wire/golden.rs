@@ -8,6 +8,7 @@ use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Quota, Refusal, Scope};
 use coracle_driver::divergence::{ChainReport, ChainVerdict, Finding, Quarantine};
 use coracle_driver::events::{Page, Start};
+use coracle_driver::failed_work::{FailedWorkEntry, WorkAction, WorkSelection};
 use coracle_driver::fsm::TableStatus;
 use coracle_driver::links::{DeliveryHeader, LinkEntry, LinkRequest, LinkResponse, Sender, Span};
 use coracle_driver::rollback::{Rollback, RollbackOption, StateAfter};
@@ -331,6 +332,21 @@ fn calls() -> Vec<Call> {
             group,
             is_paused: true,
         }),
+        C::ChangeFailedWork(request::ChangeFailedWork {
+            group,
+            entry: FailedWorkEntry {
+                action: WorkAction::Drop,
+                selection: WorkSelection::default(),
+            },
+        }),
+        C::UpgradeDroppingTimers(request::UpgradeDroppingTimers(
+            request::Upgrade {
+                group,
+                name: "fsm".into(),
+                plugin: DIGEST,
+            },
+            Author::Unknown,
+        )),
     ]
 }
 
