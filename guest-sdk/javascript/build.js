@@ -6,7 +6,7 @@ import { extname, relative } from "node:path";
 import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
 import { corrected } from "./coracle/build/engine.js";
-import { deferred, withStrictRequire, withVisibleClock } from "./coracle/build/imports.js";
+import { deferred, withStrictRequire } from "./coracle/build/imports.js";
 import { intlData } from "./coracle/build/intl.js";
 import { OTHER_KIND, SEEDED_ON_IMPORT } from "./coracle/kind.js";
 import { explained } from "./coracle/lacks.js";
@@ -118,7 +118,7 @@ async function bundle(hasMethods, source, hasTables = false) {
   const rewritten = withoutAsyncCycles(withClassNames(revealed(code, isAuthors), isAuthors, originalName));
   const reader = hasTables ? variablesReader(code, isAuthors) : "";
   const table = `globalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};`;
-  return [intlData(payload), `${withStrictRequire(withVisibleClock(rewritten))}${reader}\n${table}\n`];
+  return [intlData(payload), `${withStrictRequire(rewritten)}${reader}\n${table}\n`];
 }
 
 /** What the host gives stays an import, and only if it is used: who imports `caller` gets commands one by one. */

@@ -2,6 +2,8 @@
 //
 // The "bare" form of a value is its plain JSON without a type tag, such as an RFC 3339 string for a Date.
 
+import { EngineDate } from "./web/date-class.js";
+
 /** Thrown if a value does not match its type. Not an `Error`, because a stack trace costs more than a command. */
 export class Misfit {
   /**
@@ -95,9 +97,9 @@ const TIME = /^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d:\d\d)(?:\.(\d{1,3})(\d*))?([Zz]|
 export function toDate(bare) {
   const [, day, clock, millis = "", finer = "", offset = ""] = (typeof bare === "string" && TIME.exec(bare)) || [];
   const local = `${day}T${clock}.${millis.padEnd(3, "0")}`;
-  const date = new Date(local + offset.toUpperCase());
+  const date = new EngineDate(local + offset.toUpperCase());
   // The round trip detects invalid days: Date would read February 30 as a day in March.
-  if (!day || isNaN(+date) || new Date(`${local}Z`).toJSON() !== `${local}Z`) {
+  if (!day || isNaN(+date) || new EngineDate(`${local}Z`).toJSON() !== `${local}Z`) {
     throw new Misfit("want a time such as 2026-12-27T08:30:00Z");
   }
   if (Number(finer) > 0) throw new Misfit(`${bare} is finer than the milliseconds of a Date`, true);

@@ -26,8 +26,8 @@ function anyOptions() {
 }
 
 test("a format gives what Node.js gives, or is unsupported", () => {
-  let [isUnsupported, compared] = [false, 0];
-  onUnsupported(() => (isUnsupported = true));
+  let [unsupported, compared] = [0, 0];
+  onUnsupported(() => unsupported++);
   const outcome = (run) => {
     try {
       return run();
@@ -42,9 +42,9 @@ test("a format gives what Node.js gives, or is unsupported", () => {
       const format = new intl.DateTimeFormat("en-US", options);
       return [format.format(date), format.formatToParts(date), format.resolvedOptions(), outcome(() => methods[method].call(date, "en-US", options))];
     };
-    isUnsupported = false;
+    const before = unsupported;
     const ours = outcome(() => results(INTL, LOCALE_METHODS.get(Date.prototype)));
-    if (isUnsupported) continue;
+    if (unsupported > before) continue;
     const theirs = results(Intl, Date.prototype);
     assert.deepEqual(ours, theirs, `${method} ${JSON.stringify(options)} ${date.toISOString()}`);
     compared++;

@@ -149,7 +149,7 @@ test("what cannot be honoured is an error that names it", () => {
     ['style: "currency"', 1n, "toLocaleString", "en", { style: "currency", currency: "EUR" }],
     ["locale sv", "\xe4", "localeCompare", "z", "sv"],
     ["locale de-u-co-phonebk", "\xe4", "localeCompare", "z", "de-u-co-phonebk"],
-    ['sorts "\u044f"', "\u044f", "localeCompare", "z", "en"],
+    ['character "\u044f"', "\u044f", "localeCompare", "z", "en"],
     ["locale tr", "i", "toLocaleUpperCase", "tr"],
   ]) {
     assert.throws(() => ours(...call), (error) => error instanceof RangeError && error.message.includes(words));

@@ -12,7 +12,14 @@ from collections.abc import Iterator
 from itertools import accumulate
 
 from .archive import Archive
-from .files import BUILD_FOLDER, PROJECT, SYSTEM_ZONES, ZONES_COPY, unrecorded_listdir, unrecorded_open
+from .files import (
+    BUILD_FOLDER,
+    PROJECT,
+    SYSTEM_ZONES,
+    ZONES_COPY,
+    unrecorded_listdir,
+    unrecorded_open,
+)
 
 # The limit for all copies after compression, which leaves the interpreter and the program most of a plugin's 32 MiB.
 # The largest packages are left out first.

@@ -71,11 +71,14 @@ fn compare(project: &Project, program: &str, trials: &[(&str, &str)]) {
     assert!(groups.lines().count() > 5, "{groups}");
     for group in groups.lines() {
         let expected = run(native(project, program).arg(group));
-        let actual = cluster.coracle_ok(&["query", "one", group, "--timeout", "2m"]);
-        for (actual, expected) in actual.lines().zip(expected.lines()) {
-            assert_eq!(actual, expected, "{group}");
+        // The query comes first, so that it finds no cache that the command has filled.
+        for verb in ["query", "apply"] {
+            let actual = cluster.coracle_ok(&[verb, "one", group, "--timeout", "2m"]);
+            for (actual, expected) in actual.lines().zip(expected.lines()) {
+                assert_eq!(actual, expected, "{verb} {group}");
+            }
+            assert_eq!(actual.lines().count(), expected.lines().count(), "{group}");
         }
-        assert_eq!(actual.lines().count(), expected.lines().count(), "{group}");
     }
     for (trial, reason) in trials {
         assert_fails(&cluster.coracle(&["apply", "one", trial]), reason);

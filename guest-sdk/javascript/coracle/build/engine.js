@@ -12,7 +12,7 @@ const CORRECTIONS = [
     correct: "28020c 2005 41ff07 6b 6b 2202 0440 417f 4101 2002 4100 48 2003 73 1b 2102 0c01 0b",
   },
   {
-    // `js_eq_slow` takes a long concatenation (tag -6) and a flat string (tag -7) for different types, so `==` is false.
+    // `js_eq_slow` takes a long concatenation (tag -6) and a flat string (tag -7) for different types in `==`.
     // With a string on the right: if (left == right) compare; bit = left + 9; if (bit > 17) go on, which no tag does.
     faulty: "2204 4107 6a 4101 4d 0440 2001 2004 46 0d06 2001 4109 6a 2203 4111 4b 0d09",
     // With a string on the right: bit = left + 9; if (bit >> 1 == 1) compare.

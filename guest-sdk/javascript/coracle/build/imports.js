@@ -1,8 +1,5 @@
 // Rewrites a bundle so that importing its modules has the same effect as in Node.js. Line numbers are preserved.
 
-/** How esbuild prints a `new Date` without arguments. */
-const CURRENT_DATE = "/* @__PURE__ */ new Date()";
-
 /** How esbuild ends the `require` of a module that it could not find during the build. */
 const MISSING_MODULE = /^ {2}throw Error\('Dynamic require of "' \+ (\w+) /m;
 
@@ -11,10 +8,6 @@ const EXPORT = /^export \{\n {2}(\S+)(?: as machine)?\n\};$/m;
 
 /** @param {string} text */
 const blank = (text) => text.replace(/[^\n]/g, "");
-
-/** Routes `new Date()` through `Date.now`, so that the SDK notices a module that reads the clock. @param {string} bundle */
-export const withVisibleClock = (bundle) =>
-  bundle.replaceAll(CURRENT_DATE, "new Date(Date.now())".padStart(CURRENT_DATE.length));
 
 /**
  * Reports a package that loads one of its files by a computed name. Node.js would find the file, and a package that

@@ -9,6 +9,7 @@ import { tuples } from "../narrow.js";
 import { RUN } from "../runs.js";
 import { hasOnlyData, isIrregularArray } from "../survey.js";
 import { Integer } from "../types.js";
+import { EngineDate } from "../web/date-class.js";
 import { isJson } from "./json.js";
 
 /** @import { Classes } from "../classes.js" */
@@ -29,7 +30,7 @@ const quote = JSON.stringify;
 function readDate(parsed) {
   const text = parsed?.["~#time"];
   if (typeof text !== "string") return undefined;
-  return text.length === ISO_LENGTH ? new Date(text) : toDate(text);
+  return text.length === ISO_LENGTH ? new EngineDate(text) : toDate(text);
 }
 
 /**

@@ -9,7 +9,7 @@ import "./iterators.js";
 export const mainGlobal = vm.runInThisContext("globalThis");
 
 // Under Jest, a clone would have the prototypes of the main context, which a machine's state cannot hold.
-if (mainGlobal !== globalThis) globalThis.structuredClone = clone;
+if (mainGlobal !== globalThis) Object.assign(globalThis, { structuredClone: clone });
 
 /** @type {(owner: object, name: string, value: unknown) => void} */
 function supply(owner, name, value) {

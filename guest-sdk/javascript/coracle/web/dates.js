@@ -43,7 +43,7 @@ const numberPart = (type, width, read) => ({
 /** @type {(type: string, sample: string, read: (local: Date) => string) => Part} */
 function wordPart(type, sample, read) {
   const style = { 1: "narrow", 3: "short" }[sample.length];
-  const write = (/** @type {Date} */ local) => read(local).slice(0, style && sample.length);
+  const write = (/** @type {Date} */ local) => read(local).slice(0, style ? sample.length : undefined);
   return { type, write, resolved: { [type]: style ?? "long" } };
 }
 

@@ -1,6 +1,7 @@
 // `TextEncoder` and `TextDecoder`, as in the Encoding Standard.
 
 import { fromUtf8, isAscii, toBytes, toLetters } from "../bytes.js";
+import { unsupported } from "./unsupported.js";
 
 export class TextEncoder {
   get encoding() {
@@ -110,7 +111,7 @@ export class TextDecoder {
   constructor(label = "utf-8", { fatal = false, ignoreBOM = false } = {}) {
     const encoding = ENCODINGS.find(({ labels }) => labels.test(String(label).trim().toLowerCase()));
     if (!encoding) {
-      throw new RangeError(
+      unsupported(
         `a state machine cannot decode ${label}; supported encodings: ${ENCODINGS.map(({ name }) => name).join(", ")}`,
       );
     }

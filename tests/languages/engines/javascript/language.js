@@ -76,6 +76,7 @@ const TEXTS = ["", "Stra\xdfe", "\u0130I\u0131", "\u03a3\u03a3 \u03a3", "e\u0301
 const DATES = `2024|2024-02|2024-02-29|2024-02-29T10:00|2024-02-29T10:00:00.123456Z|2024-02-29T24:00:00Z|2024-13-01
   |2024-02-29T10:00:00+05:30|2024-02-29T10:00:00-0800|2024-02-29 10:00:00|2024-02-29 10:00:00Z|+012024-01-01T00:00:00Z
   |-000001-01-01T00:00:00Z|2024/02/29|2/29/2024|2/29/2024, 9:05:06 PM|2/29/2024, 12:05:06 AM|Feb 29, 2024|29 February 2024
+  |2024-02-29t10:00:00z|2024-01-00|2024-02-29T10:00+02|2024-02-29 10:00Z|2024-02-29 GMT+2|2024-02-29 10:00:00 CET
   |February 29, 2024 10:00 EST|Thu, 29 Feb 2024 10:00:00 GMT|Thu Feb 29 2024 10:00:00 GMT+0100 (CET)|soon|`.split(/\s*\|/);
 
 const PATTERNS = [/(?<year>\d{4})-(\d\d)?/d, /\p{Lu}\p{Ll}+/gu, /(?<=a)b|(?<!a)c/g, /^.$/msu, /(a*)*b/, /\bstra/i, /[^]*?,/y];
@@ -120,6 +121,10 @@ export const LANGUAGE = {
 
   dates(check) {
     for (const text of DATES) check(text, () => [Date.parse(text), new Date(text).getTime()]);
+    class Later extends Date {}
+    const given = [[new Date(5)], [["2024-02-29t10:00z"]], [{ valueOf: () => 7 }], [null], [undefined], [2024, 1], [5n]];
+    for (const [at, values] of given.entries()) check(`arguments ${at}`, () => [+new Date(...values), +new Later(...values)]);
+    check("class", () => [Date.name, Date.length, typeof Date(), new Date().constructor === Date, new Later() instanceof Date]);
     for (const time of [0, -1, 1e12, -1e14, 8.64e15]) {
       const date = new Date(time);
       check(`${time}`, () => [date.toISOString(), date.toUTCString(), date.getDay(), new Date(time).setMonth(13, 31)]);

@@ -26,6 +26,7 @@ const TRIALS = {
   locale: () => new Intl.DateTimeFormat("de-DE").format(0),
   currency: () => (5).toLocaleString("en-US", { style: "currency", currency: "EUR" }),
   plural: () => new Intl.PluralRules("en").select(1),
+  // eslint-disable-next-line @typescript-eslint/no-require-imports
   file: () => require(["./", "rates.json"].join("")),
 };
 
@@ -34,6 +35,7 @@ export default class Cases {
   static query = String;
 
   apply(name) {
+    if (name in GROUPS) return this.query(name);
     return name === "id" ? `${chance.guid()} ${started.getTime()}` : outcome(TRIALS[name]);
   }
 

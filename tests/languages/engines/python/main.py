@@ -8,7 +8,6 @@ from random import Random, getrandbits
 
 import language
 import packages
-
 from coracle import machine
 
 GROUPS = language.GROUPS | packages.GROUPS
@@ -40,6 +39,8 @@ def outcome(run: Callable[[], object]) -> str:
 @machine
 class Cases:
     def apply(self, name: str) -> str:
+        if name in GROUPS:
+            return self.query(name)
         return new_id() if name == "id" else outcome(TRIALS[name])
 
     def query(self, group: str) -> str:
