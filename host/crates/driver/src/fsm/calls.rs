@@ -151,7 +151,6 @@ impl CallApplier<'_> {
                 members,
                 selection,
                 originally_fired,
-                self.replicated.version(),
             )?
         };
         *self.has_chained |= effects.has_overdue();

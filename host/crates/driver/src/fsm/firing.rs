@@ -93,7 +93,6 @@ pub(super) fn fire(
     members: &Configuration,
     selection: TimerSelection<'_>,
     mut originally_fired: Option<FiredTimers>,
-    version: ClusterVersion,
 ) -> Result<Effects, StopReason> {
     let mut firing = TimerExecution {
         executor: EntryExecutor::new(guest, environment, host_state, version)
