@@ -8,7 +8,7 @@ x-environment: &environment
   CORACLE_SECRET: ${CORACLE_SECRET:?set it in .env to the output of openssl rand -hex 32}
 
 x-node: &node
-  image: localhost/coracle:0.4.0
+  image: localhost/coracle:0.5.0
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 60s

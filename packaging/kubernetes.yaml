@@ -76,7 +76,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: coracle}
       containers:
         - name: coracle
-          image: localhost/coracle:0.4.0
+          image: localhost/coracle:0.5.0
           args: [start, /var/lib/coracle, --log-format, json]
           env:
             - name: POD
