@@ -17,6 +17,7 @@ mod messages;
 mod methods;
 mod pages;
 mod quickjs;
+mod refusals;
 mod relay;
 mod repository;
 mod reproducible;

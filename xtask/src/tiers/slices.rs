@@ -222,6 +222,7 @@ pub(crate) const SLICES: &[Tier] = &[
         minutes: 11,
         programs: LANGUAGES,
         rules: &[
+            ("tests/languages", "refusals::"),
             ("tests/languages", "templates::"),
             ("tests/languages", "tutorial::"),
         ],

@@ -300,6 +300,24 @@ fn refusals_among_other_commands_leave_no_state_event_or_timer_and_cost_nobody_a
 }
 
 #[test]
+fn a_refusal_of_one_apply_is_undone_on_every_replica() {
+    let cluster = Cluster::start(3);
+    cluster.create_fsm("probe", "probe-plain", &[]);
+    let puts = [("a", "1"), ("a", "refuse"), ("b", "refuse"), ("c", "3")];
+    let lines = puts.map(|(key, value)| format!("put {}\n", json!({"key": key, "value": value})));
+    let file = cluster.folder().join("lines");
+    std::fs::write(&file, lines.concat()).unwrap();
+    let file = file.to_str().unwrap();
+    let applied = cluster.coracle(&["apply", "probe", "--lines", file]);
+    for (key, value) in [("a", "\"1\""), ("b", "null"), ("c", "\"3\"")] {
+        let found =
+            cluster.coracle_ok(&["query", "probe", &format!("get {}", json!({"key": key}))]);
+        assert_eq!(found.trim(), value, "{applied:?}");
+    }
+    cluster.converged_chain("probe");
+}
+
+#[test]
 fn a_machine_with_one_apply_is_upgraded_to_methods() {
     let cluster = Cluster::start(1);
     cluster.create_fsm("probe", "probe-plain", &[]);

@@ -50,8 +50,13 @@ impl StateMachine for Plain {
 
     fn apply(&mut self, _: &Environment, command: &[u8]) -> Result<&'static str, String> {
         let Put { key, value } = arguments("put", command)?;
+        // Refusing after the change shows whether the host undoes it.
+        let is_refused = value == "refuse";
         self.values.insert(key, value);
-        Ok("null")
+        match is_refused {
+            true => Err("no".into()),
+            false => Ok("null"),
+        }
     }
 
     fn query(&self, _: &Environment, query: &[u8]) -> Result<Vec<u8>, String> {

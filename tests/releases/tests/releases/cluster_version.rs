@@ -3,7 +3,7 @@
 use std::fs;
 
 use coracle_it::release::V0_3_0;
-use coracle_it::{Cluster, eventually};
+use coracle_it::{Cluster, eventually, plugin};
 use coracle_releases::cli::{ok, run, wait_for};
 use coracle_releases::folder::unpack_release;
 
@@ -31,6 +31,9 @@ fn a_delay_survives_restarts_and_a_dead_node_blocks_the_adoption_only_until_it_i
     wait_for(&cluster, "call far received", "[5,6,7]");
     let early = refusal(&cluster, "fsm limits sender key_ms=5000");
     assert!(early.contains("coracle cluster-version adopt"), "{early}");
+    let add_rebuilt = format!("plugin add {}", plugin("counter").display());
+    let early = refusal(&cluster, &add_rebuilt);
+    assert!(early.contains("an SDK from 0.5 on"), "{early}");
 
     ok(&cluster, "cluster-version delay");
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
@@ -59,6 +62,7 @@ fn a_delay_survives_restarts_and_a_dead_node_blocks_the_adoption_only_until_it_i
     wait_for(&cluster, "cluster-version adopt", "has adopted version 0.5");
 
     ok(&cluster, "fsm limits sender key_ms=5000");
+    ok(&cluster, &add_rebuilt);
     let late = refusal(&cluster, "cluster-version delay");
     assert!(late.contains("already adopted"), "{late}");
     eventually("the data directories to name the version", || {

@@ -32,6 +32,8 @@ fn upgrade(cluster: &Cluster, language: &str, sources: &Path, main: &str) -> boo
         return false;
     };
     fs::copy(sources.join(main), project.folder().join(main)).unwrap();
+    // The update deletes `checks_first`. None of these sources reschedules a timer.
+    succeed(project.coracle(&["sdk", "update", "--timers-reviewed"]));
     succeed(project.coracle(&["build"]));
     fs::copy(project.component(), cluster.folder().join("new.wasm")).unwrap();
     ok(cluster, "upgrade new new.wasm");

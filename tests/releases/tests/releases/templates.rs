@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Output;
 
 use coracle_it::release::{LAST, approved_breaks, export};
-use coracle_languages::Project;
+use coracle_languages::{Project, succeed};
 use coracle_releases::folder::extract;
 use coracle_releases::kept;
 
@@ -71,6 +71,22 @@ fn write_template(project: &Project, language: &str, template: &str) {
     }
 }
 
+/// Follows the upgrade step of 0.5 for a template with timers. Only `lock` reschedules a timer, in `renew`.
+fn review_timers(project: &Project, language: &str, template: &str) {
+    let stopped = project.coracle(&["sdk", "update"]);
+    assert_eq!(stopped.status.code(), Some(6), "{stopped:?}");
+    let (call, cancel) = match language {
+        "rust" => ("context.after(", r#"context.cancel("expire", [&lock]); "#),
+        "python" => ("after(", "cancel(self.expire, lock); "),
+        "go" => ("coracle.After(", "coracle.Cancel(l.Expire, Name{r.Lock}); "),
+        _ => ("after(", r#"cancel("expire", { lock }); "#),
+    };
+    if template == "lock" {
+        project.edit(&machine_files(language).1, call, &format!("{cancel}{call}"));
+    }
+    succeed(project.coracle(&["sdk", "update", "--timers-reviewed"]));
+}
+
 /// Updates and tests the project. Returns the output of the first step that fails.
 fn first_failure(project: &Project, language: &str) -> Option<Output> {
     let failed = |output: Output| (!output.status.success()).then_some(output);
@@ -84,6 +100,9 @@ fn passes(language: &str, template: &str) {
         return;
     };
     write_template(&project, language, template);
+    if matches!(template, "lock" | "queue" | "shop") {
+        review_timers(&project, language, template);
+    }
     let is_approved = approved_breaks("templates").contains(&format!("{language} {template}"));
     let failure = first_failure(&project, language);
     assert_eq!(
