@@ -266,6 +266,11 @@ impl Plan {
     /// Adapts a state machine version to this run. Each version handles hooks and the step `frail` differently.
     pub(crate) fn spec(&self, version: u64, mut spec: MachineSpec) -> MachineSpec {
         if !self.settings.methods {
+            // With `undo`, a refusal spoils its key, which the clients' history reveals unless the host undoes it.
+            if self.seed % 4 == 2 {
+                spec.config.push(("undo".into(), String::new()));
+                spec.config.sort();
+            }
             return spec;
         }
         let frail = ["trap", "works", "gone", "works"][version as usize % 4];

@@ -334,7 +334,7 @@ impl MethodModel {
             let Some(mut timer) = first.filter(|timer| timer.ready <= self.time) else {
                 return;
             };
-            self.state.cancel(&timer.command);
+            self.state.timers.retain(|other| *other != timer);
             let set = self.state.timers_set;
             let (outcome, is_undone) = match &*timer.command {
                 _ if self.skipped.contains(&index) => (Some(Outcome::Skipped), false),

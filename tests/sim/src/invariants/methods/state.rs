@@ -58,6 +58,10 @@ impl State {
 
     pub(super) fn set(&mut self, command: &str, due: u64, now: u64) {
         self.cancel(command);
+        self.add(command, due, now);
+    }
+
+    fn add(&mut self, command: &str, due: u64, now: u64) {
         self.timers_set += 1;
         self.insert(Timer {
             ready: due.max(now),
@@ -173,6 +177,7 @@ impl Done {
             "emit" => self.events.push((first.into(), second.into())),
             "at" => state.set(&timer, number(first), now),
             "after" => state.set(&timer, now + number(first), now),
+            "also" => state.add(&timer, now + number(first), now),
             "again" => state.set(own, now + number(first), now),
             "every" => state.set(own, due + number(first), now),
             "cancel" => state.cancel(&rest.replace(',', ";")),

@@ -124,6 +124,11 @@ impl World {
                 true => (steps_on_rows(random), false),
                 false => steps(random, callers.calls),
             };
+            // The model does not count the numbers in the names of equal timers, so their limit must not be tight.
+            let steps = match self.plan.seed % 5 == 4 {
+                true => steps.replacen("after ", "also ", 1),
+                false => steps,
+            };
             let patience = *random.pick(&[0, 100 * MS, 1500 * MS, 1500 * MS]);
             let call = Call {
                 group,
