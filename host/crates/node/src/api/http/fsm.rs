@@ -336,7 +336,7 @@ async fn upgrade(
     let mode = match (is_forced(query)?, probation) {
         (is_forced, None) if drop_timers => UpgradeMode::DroppingTimers { is_forced },
         (_, Some(_)) if drop_timers => {
-            return Err(bad_request(
+            return Err(request::bad_request(
                 "a rollback cannot bring back dropped timers: omit `probation` or `drop_timers`"
                     .into(),
             ));
