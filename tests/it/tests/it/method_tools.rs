@@ -140,7 +140,7 @@ apply sett {"key":"a","value":"c"}
 }
 
 #[test]
-fn an_upgrade_warns_of_timers_whose_method_is_gone_and_a_client_is_written_from_a_plugin() {
+fn an_upgrade_is_refused_for_timers_whose_method_is_gone_and_a_client_is_written_from_a_plugin() {
     let cluster = start(1, "");
     let mut bytes = fs::read(plugin("lock")).unwrap();
     while let Some(at) = bytes.windows(6).position(|window| window == b"expire") {

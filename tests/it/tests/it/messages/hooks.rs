@@ -324,11 +324,22 @@ fn a_404_is_retried_across_a_planned_restart_until_the_period_is_lowered() {
         json!({"link": "billing", "count": 1}),
     )
     .unwrap();
-    when(
-        "a log line",
-        || Ok(cluster.log(1)),
-        |log| log.contains("a message without a callback was dropped"),
+    link_when(&cluster, "bank", "billing", |link| {
+        link.failed_messages == 1
+    });
+    has(
+        &ok(&cluster, "failed list bank"),
+        "the server has answered 404",
     );
+
+    // The server gets the same request again.
+    ok(&cluster, "failed retry bank --link billing");
+    assert_eq!(drained(&cluster, "bank", "billing").outcomes["refused"], 3);
+    let requests = server.requests();
+    let [.., first, again] = &requests[..] else {
+        panic!("{requests:?}");
+    };
+    assert_eq!((first.id(), &first.body), (again.id(), &again.body));
 }
 
 #[test]
