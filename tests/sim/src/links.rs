@@ -106,7 +106,8 @@ pub fn run(seed: u64, print: bool) -> Result<Summary, Violation> {
 }
 
 fn run_drawn(mut random: Random, has_failed_work: bool, print: bool) -> Result<Summary, Violation> {
-    let weather = StepParameters::draw(&mut random);
+    // Only these seeds pause fsms, so that the others still reproduce the faults that they once found.
+    let weather = StepParameters::draw(&mut random, has_failed_work);
     let mut world = World::new(random.fork(), random.chance(700), print)?;
     for _ in 0..STEPS {
         world.take_all(&weather.steps(&mut random))?;

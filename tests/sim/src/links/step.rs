@@ -121,13 +121,15 @@ pub(super) struct StepParameters {
     /// Whether operators also take actions that can give a message the outcome `unknown`.
     gives_up: bool,
     closes_gates: bool,
+    pauses: bool,
     /// The maximum number of transfers in a burst.
     burst: u64,
 }
 
 impl StepParameters {
-    pub(super) fn draw(random: &mut Random) -> Self {
+    pub(super) fn draw(random: &mut Random, pauses: bool) -> Self {
         Self {
+            pauses,
             faults: *random.pick(&[30, 120, 300]),
             gives_up: random.chance(400),
             closes_gates: random.chance(500),
@@ -172,7 +174,7 @@ impl StepParameters {
 
     fn fault(self, random: &mut Random) -> Step {
         let [fsm, node, link, _] = places(random);
-        match random.below(47) {
+        match random.below(if self.pauses { 51 } else { 43 }) {
             0..=5 => Step::Crash(fsm, node),
             6..=9 => Step::Sleep(fsm, node),
             10..=12 => Step::Checkpoint(fsm),
@@ -185,7 +187,7 @@ impl StepParameters {
             32..=34 if self.gives_up => Step::Unlink(link),
             35..=36 => Step::UnlinkIfEmpty(link),
             37 => Step::Expire,
-            38..=41 => Step::SetPaused(fsm, random.chance(400)),
+            43.. => Step::SetPaused(fsm, random.chance(400)),
             _ => Step::Elect(fsm, node),
         }
     }
