@@ -330,6 +330,7 @@ impl Machine for NativeKv {
             if self.undoes_refusals() && matches!(reply, Reply::Refused(_)) {
                 let key = text.split(' ').nth(1).unwrap_or_default();
                 self.map.insert(key.into(), "spoiled".into());
+                self.awaits_undo = Some("a command that refused or waited");
             }
             if matches!(&reply, Reply::Ok(bytes) if bytes.len() as u64 > self.limits.reply_bytes) {
                 return Err(self.fail(FailureClass::BadResult));
@@ -378,7 +379,9 @@ impl Machine for NativeKv {
 
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
         self.usable()?;
-        self.awaits_undo = Some("a query");
+        if self.is_imaged() || self.undoes_refusals() {
+            self.awaits_undo = Some("a query");
+        }
         let text = std::str::from_utf8(request).unwrap_or("not utf-8");
         let answer = match text.split(' ').collect::<Vec<_>>()[..] {
             ["get", key] => return Ok(self.get(key)),

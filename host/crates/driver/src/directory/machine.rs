@@ -59,8 +59,6 @@ pub struct Directory {
     /// The handle to publish to, or `None` in a query instance.
     handle: Option<DirectoryHandle>,
     commands: u64,
-    /// Whether the last call was a query, which changes nothing.
-    has_queried: bool,
 }
 
 impl Directory {
@@ -82,7 +80,6 @@ impl Directory {
             state: Arc::new(state),
             handle,
             commands: 0,
-            has_queried: false,
         };
         directory.check_features()?;
         directory.publish(index);
@@ -119,7 +116,6 @@ impl Directory {
 
 impl Machine for Directory {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        self.has_queried = false;
         let commands = read_commands(frame).map_err(|error| Fault::Host(error.to_string()))?;
         let replies: Vec<_> = commands
             .into_iter()
@@ -133,15 +129,10 @@ impl Machine for Directory {
 
     /// Answers the whole state, see [`DirectoryState::decode`].
     fn query(&mut self, _: &Environment, request: &[u8]) -> Result<Reply, Fault> {
-        self.has_queried = true;
         Ok(match request {
             b"state" => Reply::Ok(self.state.encode().into()),
             _ => Reply::Refused(Refusal::Malformed.encode().into()),
         })
-    }
-
-    fn undo(&mut self) -> bool {
-        self.has_queried
     }
 
     fn snapshot(&mut self, _: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {

@@ -6,7 +6,8 @@
 //!
 //! Even a read-only query changes memory, which can affect later calls, for example through the order of a Go map. An
 //! instance is therefore used again only after its query has been undone. A logical instance cannot undo a query, so it
-//! answers only one.
+//! answers only one. The exception is a logical plugin that does not import `version5`: it was built when query
+//! instances were reused, and a new instance for each query could make it too slow to use.
 //!
 //! An *image* is a memory snapshot of a plugin instance between two calls. A *fork* is a copy-on-write instance created
 //! from a memory image. A plugin or fsm is *imaged* if the host can take memory images of it, and *logical* otherwise.
@@ -213,7 +214,9 @@ impl Reader {
             }
         };
         self.status.fuel += query_instance.instance.take_fuel();
-        if query_instance.instance.undo() {
+        let instance = &mut query_instance.instance;
+        let predates_undo = !instance.is_imaged() && !instance.undoes_refusals();
+        if predates_undo || instance.undo() {
             self.published.return_instance(query_instance);
         }
         Ok((environment.index, reply))

@@ -27,12 +27,13 @@ fn a_reader_sees_what_the_live_instance_does_and_leaves_it_alone() {
         }
     }
     assert_eq!(rig.reader.status().differences, 0);
+    assert_eq!(rig.reader.status().starts, 2);
 }
 
 #[test]
 fn no_query_sees_what_another_has_written() {
     let rigs = [
-        Rig::created(&[]),
+        Rig::created(&[("undo", "")]),
         Rig::imaged(0, &[]),
         Rig::imaged(1000, &[]),
         Rig::imaged(1000, &[]),
@@ -214,7 +215,7 @@ fn a_reader_without_its_snapshot_file_asks_to_try_again() {
 
 #[test]
 fn a_twin_that_was_dropped_is_made_again() {
-    let mut rig = Rig::imaged(1000, &[]);
+    let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);
     rig.ask("get a");
     rig.worker.published().drop_twins();
