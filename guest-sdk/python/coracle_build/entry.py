@@ -7,6 +7,7 @@ from importlib.util import find_spec
 from typing import Any
 
 from . import files, generators, packages, word_size, zones
+from .failure import described
 
 
 def resolve_lazy_imports() -> None:
@@ -49,5 +50,8 @@ def export(machine: Any) -> None:
     import_module("wit_world.exports.machine").guest(Exported)
 
 
-with zones.without_system_zones():
-    export(load())
+try:
+    with zones.without_system_zones():
+        export(load())
+except Exception as error:  # noqa: BLE001
+    sys.exit(described(error))

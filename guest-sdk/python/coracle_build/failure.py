@@ -2,11 +2,11 @@
 
 import os
 import sys
-from traceback import extract_stack, format_list
+from traceback import TracebackException, extract_stack, format_list
 from typing import NoReturn
 
 # The frames of the import system and of this package would only hide the author's.
-MACHINERY = ("<frozen ", os.path.dirname(__file__))
+MACHINERY = ("<frozen ", "/python/importlib/", os.path.dirname(__file__))
 
 
 def fail(reason: str) -> NoReturn:
@@ -16,3 +16,9 @@ def fail(reason: str) -> NoReturn:
     sys.stderr.write(f"{reason}\n")
     sys.stderr.flush()
     os._exit(1)
+
+
+def described(error: Exception) -> str:
+    report = TracebackException.from_exception(error)
+    report.stack[:] = [frame for frame in report.stack if not frame.filename.startswith(MACHINERY)] or report.stack
+    return "".join(report.format()).rstrip()
