@@ -2,12 +2,17 @@
 //!
 //! `0a26aa28/make-interrupted.sh` describes each state.
 
+use std::time::Duration;
+
 use coracle_client::{FsmState, OperationInfo};
 use coracle_it::release::V0_4_0;
-use coracle_it::{Cluster, eventually};
+use coracle_it::{Cluster, eventually_for};
 use coracle_releases::cli::{ok, run, wait_for};
 use coracle_releases::folder::unpack_with_plugins;
 use coracle_releases::kept;
+
+/// The timeout for a step that waits until a node has compiled its plugins, which it does at a low priority.
+const COMPILING: Duration = Duration::from_secs(300);
 
 /// Unpacks the directories of `nodes` nodes, and starts the first `started` of them.
 fn reopen(operation: &str, nodes: u64, started: u64) -> Cluster {
@@ -21,7 +26,7 @@ fn reopen(operation: &str, nodes: u64, started: u64) -> Cluster {
 
 fn wait_for_state(cluster: &Cluster, nodes: &[u64], wanted: FsmState) {
     for node in nodes {
-        eventually(&format!("n{node} to be {wanted}"), || {
+        eventually_for(COMPILING, &format!("n{node} to be {wanted}"), || {
             let state = cluster.fsm_status(*node, "kv")?.state;
             (state == wanted).then_some(()).ok_or(state.to_string())
         });
@@ -32,7 +37,7 @@ fn wait_for_restore(
     cluster: &Cluster,
     is_wanted: impl Fn(&OperationInfo) -> bool,
 ) -> OperationInfo {
-    eventually("the phase of the restore", || {
+    eventually_for(COMPILING, "the phase of the restore", || {
         let list = cluster.run(cluster.client().operations());
         let list = list.map_err(|error| error.to_string())?.operations;
         let restore = list.iter().find(|operation| operation.kind == "restore");
@@ -126,7 +131,7 @@ fn an_upgrade_activates_the_new_plugin() {
 fn a_backfill_converts_and_indexes_the_remaining_rows() {
     const ROWS: u64 = 6000;
     let cluster = reopen("backfill", 1, 1);
-    let pending = eventually("the pending upgrade", || {
+    let pending = eventually_for(COMPILING, "the pending upgrade", || {
         let status = cluster.run(cluster.client().upgrade_status("shop/depot"));
         let status = status.map_err(|error| error.to_string())?;
         status.pending.ok_or_else(|| "none".to_owned())
