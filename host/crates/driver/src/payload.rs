@@ -34,18 +34,19 @@
 //! plugin itself. To *retire* an fsm is to record its removal in its own log, before its replicas are deleted. An
 //! engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay identically.
 
+mod attachment;
 mod error;
 mod reader;
 
 use coracle_contract::{
     Digest, FSM_CALLER_PREFIX, Gate, MachineSpec, is_link_name, read_commands, write_commands,
 };
-use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
 use coracle_proto::{Entry, EntryKind, Index, NodeId};
 
+pub use self::attachment::Attachment;
 pub use self::error::PayloadError;
 use self::reader::Reader;
 use crate::failed_work::FailedWorkEntry;
@@ -106,25 +107,6 @@ const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
 const BEGINS_RUN: u8 = 4;
 const IS_TENTATIVE: u8 = 8;
-
-/// A large file that an entry references by digest. It is stored on a majority of the nodes before the entry is
-/// proposed. A replica that lacks the file stalls at that entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Attachment {
-    /// A plugin, by the SHA-256 of its bytes.
-    Plugin(Digest),
-    /// An image, by the digest in its trailer.
-    Image(Digest),
-}
-
-impl fmt::Display for Attachment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Plugin(digest) => write!(f, "plugin {digest}"),
-            Self::Image(digest) => write!(f, "upload {digest}"),
-        }
-    }
-}
 
 /// A decoded payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
