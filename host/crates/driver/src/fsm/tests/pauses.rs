@@ -85,7 +85,7 @@ fn retries_are_answered_and_a_refusal_uses_up_no_key_or_sequence_number() {
 fn timers_wait_across_snapshots_restarts_upgrades_rollbacks_and_restores() {
     let schema =
         r#"{"methods":[{"name":"emit","kind":"timer"},{"name":"on_start","kind":"timer"}]}"#;
-    let first = with_methods(&[("schema", schema)]);
+    let first = with_methods(&[("hooks", ""), ("schema", schema)]);
     in_each_mode(&first, |rig| {
         rig.call(&["at 1 emit t due"]);
         let running = rig.export();
