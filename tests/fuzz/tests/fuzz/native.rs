@@ -151,7 +151,12 @@ fn batches() {
     assert_eq!(
         read(&seeds[0], 1, false),
         (
-            vec!["put a 1".into(), "12345678".into(), "last".into()],
+            vec![
+                "put a 1".into(),
+                " ".into(),
+                "12345678".into(),
+                "last".into()
+            ],
             true
         )
     );
