@@ -11,8 +11,8 @@ mod fsm;
 mod hook;
 mod operations;
 mod operator;
-pub(crate) mod pauses;
-mod replica;
+mod pauses;
+pub(crate) mod replica;
 mod step;
 mod traffic;
 
