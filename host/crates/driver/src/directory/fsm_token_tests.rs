@@ -6,10 +6,11 @@ use coracle_proto::{GroupId, Index};
 use super::access::MAX_CHILD_TOKENS;
 use super::tests::{PLUGIN, create, register};
 use super::{
-    AccessToken, Author, DirectoryCommand as C, DirectoryState, MAX_ACCESS_TOKENS, Origin, Refusal,
-    Role, Scope,
+    AccessToken, Author, DirectoryCommand as C, DirectoryState, MAX_ACCESS_TOKENS, NodeRole,
+    Origin, Refusal, Role, Scope,
 };
 use crate::features::Feature;
+use crate::features::tests::cluster;
 use crate::operations::{
     MemberReport, NewOperation, OperationKind, OperationStep, RestoreState, RestoreTarget,
     coordinator_step,
@@ -211,6 +212,8 @@ fn only_a_committed_restore_of_the_same_fsm_revives_a_token() {
 #[test]
 fn a_token_survives_the_replacement_of_a_halted_or_lost_group() {
     let (mut rig, first) = Rig::with_kv();
+    // The replacement of a halted fsm needs voters.
+    rig.state.members.nodes = cluster(&[NodeRole::Voter; 2]).members.nodes;
     let halted = RestoreTarget::Halted {
         group: first,
         base: 0,
