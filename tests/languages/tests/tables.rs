@@ -114,8 +114,14 @@ fn a_row_that_depends_on_what_is_not_saved_is_named() {
     let Some(project) = notes("c") else {
         return;
     };
-    // Behave like a method of an earlier SDK that declares `checks_first`, and hides its write.
-    project.edit("coracle.h", "REFUSED) | CORACLE_UNDO", "REFUSED)");
+    let counts = "return coracle_store_count";
+    let marks = r#"static char n[] = "0"; ++*n; coracle_store_put("marks", coracle_bytes_of("n"), 2, coracle_bytes_of(n));"#;
+    project.edit("main.c", counts, &format!("{marks} {counts}"));
+    fails(
+        &project,
+        &["test"],
+        &["reaches a different state", "`/marks/n` is"],
+    );
 }
 
 #[test]
