@@ -99,7 +99,8 @@ class Wanted:
 
     def paths(self) -> list[str]:
         """Returns the directory or file of each wanted package. A later root adds only parts of namespace packages."""
-        paths, found = [], set(sys.stdlib_module_names)
+        own = {path.split("/")[2].removesuffix(".py") for path in loaded_sources() if path.startswith(f"{PROJECT}/")}
+        paths, found = [], own | sys.stdlib_module_names
         for root, names in self.listings.items():
             for name in sorted(names):
                 module, path = name.removesuffix(".py"), f"{root}/{name}"

@@ -36,10 +36,6 @@ export default class Visits {
   }
 
   local() {
-    try {
-      return new Date().toLocaleString("en-US", { timeZone: "Asia/Tokyo" });
-    } catch (error) {
-      return String(error);
-    }
+    return new Date(0).toLocaleString("en-US", { timeZone: "Asia/Tokyo" });
   }
 }

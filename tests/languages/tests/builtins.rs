@@ -41,11 +41,7 @@ fn typescript_has_clones_urls_encoders_and_dates_in_schemas() {
     let years = r#"years {"byId":{"7":{"at":@}},"byDay":[[@,1]],"stays":[{"at":@}],"end":{"kind":"time","n":1,"at":@}}"#;
     let years = years.replace('@', r#""2030-01-31T00:00:00Z""#);
     assert_eq!(fsm.query(&years), "[2030,2030,2030,2030]");
-    let local = fsm.query("local");
-    assert!(
-        local.contains("RangeError") && local.contains("Asia/Tokyo"),
-        "{local}"
-    );
+    assert_eq!(fsm.query("local"), r#""1/1/1970, 9:00:00 AM""#);
     let schema = fsm.schema();
     let result = &schema
         .methods
