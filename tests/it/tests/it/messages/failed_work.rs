@@ -4,7 +4,7 @@ use coracle_client::{FailedWork, FailedWorkOptions};
 use coracle_it::{Cluster, TOKEN, plugin};
 use serde_json::json;
 
-use super::{FORBIDDEN, create, drained, fails_with, linked, wait_for_finding, when};
+use super::{FORBIDDEN, create, drained, fails_with, said, wait_for_finding, when};
 use crate::backups::{by, has, ok};
 use crate::probe;
 
@@ -14,9 +14,9 @@ fn kept(cluster: &Cluster, fsm: &str, count: usize) -> Vec<FailedWork> {
     when("the failed work", look, |page| page.items.len() == count).items
 }
 
-/// Writes a copy of a plugin in which a method has another name, and returns its path.
-fn renamed(cluster: &Cluster, name: &str, from: &[u8; 4], to: &[u8; 4]) -> String {
-    let mut bytes = std::fs::read(plugin(name)).unwrap();
+/// Writes a copy of the plugin `probe` in which a method has another name, and returns its path.
+fn renamed(cluster: &Cluster, from: &[u8; 4], to: &[u8; 4]) -> String {
+    let mut bytes = std::fs::read(plugin("probe")).unwrap();
     while let Some(start) = bytes.windows(from.len()).position(|found| found == from) {
         bytes[start..start + from.len()].copy_from_slice(to);
     }
@@ -27,9 +27,12 @@ fn renamed(cluster: &Cluster, name: &str, from: &[u8; 4], to: &[u8; 4]) -> Strin
 
 #[test]
 fn a_failed_message_outlives_its_leader_and_its_receiver_and_is_delivered_on_request() {
-    let mut cluster = linked(3, "");
-    let without_sink = renamed(&cluster, "teller", b"sink", b"sunk");
-    ok(&cluster, &format!("upgrade savings {without_sink}"));
+    let mut cluster = Cluster::start(3);
+    ok(&cluster, "health --wait 1m");
+    create(&cluster, "bank");
+    // This plugin lacks the method that the messages call.
+    cluster.create_fsm("savings", "probe", &[]);
+    ok(&cluster, "fsm link bank savings");
     ok(&cluster, "call bank flood link=savings count=3 bytes=2");
     let messages = kept(&cluster, "bank", 3);
     let first = &messages[0];
@@ -53,7 +56,7 @@ fn a_failed_message_outlives_its_leader_and_its_receiver_and_is_delivered_on_req
     ok(&cluster, "fsm remove savings");
     assert_eq!(kept(&cluster, "bank", 3), messages);
     has(
-        &ok(&cluster, "failed retry bank --all"),
+        &said(&cluster, "failed retry bank --all").0,
         "3 messages found a link missing",
     );
 
@@ -70,7 +73,7 @@ fn a_failed_message_outlives_its_leader_and_its_receiver_and_is_delivered_on_req
     by(&cluster, TOKEN, "failed drop bank", 2);
     ok(&cluster, &format!("failed drop bank --id {}", first.id));
     has(
-        &ok(&cluster, "failed list bank --limit 1"),
+        &said(&cluster, "failed list bank --limit 1").0,
         "there are 2 items",
     );
 
@@ -89,7 +92,7 @@ fn a_failed_message_outlives_its_leader_and_its_receiver_and_is_delivered_on_req
 #[test]
 fn a_refused_timer_passes_a_probation_and_keeps_its_method_until_it_is_dropped() {
     let cluster = probe::start(1, "");
-    let without_tick = renamed(&cluster, "probe", b"tick", b"tock");
+    let without_tick = renamed(&cluster, b"tick", b"tock");
     ok(
         &cluster,
         &format!(
@@ -113,7 +116,7 @@ fn a_refused_timer_passes_a_probation_and_keeps_its_method_until_it_is_dropped()
     ok(&cluster, "fsm create copy --from-snapshot saved");
     assert_eq!(kept(&cluster, "copy", 1), timers);
     has(
-        &ok(&cluster, "failed retry probe --method nope"),
+        &said(&cluster, "failed retry probe --method nope").0,
         "is retrying 1 timer",
     );
     assert_eq!(kept(&cluster, "probe", 1), timers);
@@ -123,10 +126,7 @@ fn a_refused_timer_passes_a_probation_and_keeps_its_method_until_it_is_dropped()
         "schedule",
         json!({"method": "ring", "id": 2, "ms": 3_600_000}),
     );
-    let upgrade = format!(
-        "upgrade probe {}",
-        renamed(&cluster, "probe", b"nope", b"nopf")
-    );
+    let upgrade = format!("upgrade probe {}", renamed(&cluster, b"nope", b"nopf"));
     fails_with(
         &cluster,
         &format!("{upgrade} --plan"),
