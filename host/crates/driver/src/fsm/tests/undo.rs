@@ -199,7 +199,7 @@ fn a_strict_session_ends_where_it_does_not_succeed_and_its_neighbours_go_on() {
 
 #[test]
 fn a_plain_machine_gets_methods_by_an_upgrade_and_keeps_its_state() {
-    in_each_mode(&super::rig::spec(&[]), |rig| {
+    in_each_mode(&spec(&[]), |rig| {
         rig.call(&[ADD]);
         assert_eq!(rig.status().tables, None);
         rig.done(Body::Activate(with_methods(&[])));

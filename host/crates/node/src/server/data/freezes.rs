@@ -101,7 +101,7 @@ mod tests {
     use coracle_driver::fsm::KEY_GRACE;
 
     use super::*;
-    use crate::api::HttpLimits;
+    use crate::api::admission::HttpLimits;
     use crate::server::rpc::CALL_TIMEOUT;
 
     #[test]
