@@ -20,7 +20,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// The number of keys in memory.
 const RESIDENT: usize = 2;
 
-/// Flush thresholds at which all or no archived keys are in files.
+/// Flush thresholds at which all or no archived keys are flushed.
 const FLUSH_BYTES: [u64; 2] = [1, 1 << 20];
 
 fn switched(flush_bytes: u64) -> Rig {
@@ -83,7 +83,7 @@ fn an_archived_key_gives_the_first_answer_also_after_a_restart() {
         rig.displace();
         rig.displace();
         let snapshot = rig.checkpoint();
-        assert_eq!(rig.header_of(&snapshot).keys.files > 0, flush_bytes == 1);
+        assert!(rig.header_of(&snapshot).keys.bytes() > 0);
         rig.restart();
 
         let (replayed, detail) = (true, None);
