@@ -7,6 +7,7 @@ use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::HostState;
+use super::key_archive::{ArchivedKey, KeyArchive};
 use super::keys::{KeyedOutcome, body_digest};
 use super::label::Label;
 use super::sessions::Sessions;
@@ -132,8 +133,25 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
     written(&(table, None), Some(label))
 }
 
+/// Uses `bytes` as the value of an archived key, and as the ages of an upload's keys.
+fn use_as_archive(bytes: &[u8]) -> Option<()> {
+    let _malformed = postcard::from_bytes::<ArchivedKey>(bytes);
+    let mut archive = KeyArchive::of(&postcard::from_bytes(bytes).ok()?, Default::default())?;
+    for (key, stamp) in [(1, 0), (2, u64::MAX)] {
+        archive.advance((2, stamp), &Limits::default(), 1);
+        archive.take(KeyedOutcome {
+            key: [key; 16],
+            body: body_digest(bytes),
+            position: LogId::default(),
+            outcome: Outcome::Done,
+        });
+    }
+    Some(())
+}
+
 /// Decodes a sessions section and re-encodes it.
 pub fn read(section: Bytes) -> Option<Vec<u8>> {
+    use_as_archive(&section);
     let reader = || Memory {
         bytes: section.clone(),
         written: Vec::new(),

@@ -40,6 +40,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("bytes in a batch", "MAX_GROUP_BYTES"),
         ("idempotency keys", "SESSION_COMMANDS"),
         ("bytes of their outcomes", "SESSION_BYTES"),
+        ("outcome that is kept with a key", "MAX_ARCHIVED_OUTCOME_BYTES"),
         ("sessions", "MAX_SESSIONS"),
         ("failed commands", "MAX_FAILURES"),
         ("examples of each kind of difference", "MAX_EXAMPLES"),

@@ -224,8 +224,8 @@ macro_rules! mutants_with_consensus {
         SnapshotWithoutSessions "snapshot-without-sessions"
             "The session table is lost when a snapshot is installed."
             "host/crates/driver/src/fsm/replicated.rs":
-                "read_header(context, group, snapshot)?"
-                    => "read_header(context, group, snapshot).map(|(header, (_, tables))| (header, (Sessions::default(), tables)))?"
+                "read_header_and_keys(context, group, snapshot)?"
+                    => "read_header_and_keys(context, group, snapshot).map(|(header, (_, tables))| (header, (Sessions::default(), tables)))?"
         SnapshotWithoutChain "snapshot-without-chain"
             "The outcome chain begins anew when a snapshot is installed."
             "host/crates/driver/src/fsm/replicated.rs":

@@ -18,7 +18,7 @@ macro_rules! mutants_with_rows {
         GapHidesRow "gap-hides-row"
             "A scan jumps over a row that was written among deleted ones."
             "host/crates/contract/src/rows.rs":
-                "self.gaps.fill(&storage_key);" => ""
+                "self.gaps.fill(&storage_key); let row = Some(row);" => "let row = Some(row);"
         RowsWithoutLimit "rows-without-limit"
             "Tables grow beyond their limit."
             "host/crates/contract/src/rows.rs":

@@ -14,8 +14,8 @@
 //! | `health` | node and cluster health |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; cluster membership |
 //! | `clocks`, `links`, `placement`, `security` | clock checks; links; replica placement; tokens, tenants, certificates and auditing |
-//! | `relays`, `operations`, `failed_work` | message delivery; restores and removals in progress; kept timers and messages |
-//! | `adoption`, `data`, `features`, `hooks`, `repair`, `configurator` | the cluster version; commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
+//! | `relays`, `operations`, `failed_work`, `adoption` | message delivery; restores and removals in progress; kept timers and messages; the cluster version |
+//! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
 //! | `components` | all of the components below, in one value |
 //! | `router`, `dispatch` | forwarding to leaders; dispatch of consensus output |
 //! | `replicas`, `fsms` | proposals to local replicas; state machines and their threads |

@@ -79,6 +79,7 @@ fn a_monitor_only_looks_and_at_no_fsm() {
         "/metrics",
         "/v1/authority",
         "/v1/availability",
+        "/v1/cluster-version",
         "/v1/health",
         "/v1/leader",
         "/v1/members",
