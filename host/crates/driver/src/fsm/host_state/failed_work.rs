@@ -7,11 +7,11 @@ use coracle_contract::{
     Environment, Limits, MessageOutcome, ON_MEMBERS, answered_link, method_of, timer_call,
 };
 
-use super::HostState;
 use crate::Hasher;
 use crate::failed_work::{
     FailedItem, FailedItems, FailedWorkEntry, WorkAction, WorkCounts, WorkPosition, WorkSelection,
 };
+use crate::fsm::host_state::HostState;
 use crate::fsm::timers::FiringOrder;
 use crate::links::FailedMessage;
 
