@@ -90,10 +90,10 @@ fn a_dormant_timer_fires_again_after_an_upgrade() -> Result<(), Failure> {
 }
 
 #[test]
-fn with_one_apply_a_panic_is_undone_and_a_refusal_is_not() {
+fn with_one_apply_a_panic_and_a_refusal_are_undone() {
     let mut sum = Harness::<plain::Sum>::new();
     assert_eq!(sum.apply("1"), Err(Failure::Refused("too little".into())));
     assert!(matches!(sum.apply("13"), Err(Failure::Trap(why)) if why.contains("unlucky")));
     assert_eq!(sum.query(""), Err(Failure::Trap("no questions".into())));
-    assert_eq!(sum.state().total, 1);
+    assert_eq!(sum.state().total, 0);
 }
