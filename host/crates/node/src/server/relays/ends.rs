@@ -28,6 +28,7 @@ pub(crate) struct Ends {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) failed_messages: BTreeMap<String, u64>,
     pub(crate) last_errors: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_paused: bool,
     /// If the request for this summary named a queue: the range of its unacknowledged messages.
     pub(crate) window: Option<Span>,
