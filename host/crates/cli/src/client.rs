@@ -31,13 +31,12 @@ pub(super) struct Client {
     /// The language of the file
     #[arg(long, value_name = "LANGUAGE", value_enum)]
     lang: Language,
-    /// Give each value its declared type, and keep nulls. This is the default
-    #[arg(
-        long = "exact-types",
-        alias = "keep-nulls",
-        overrides_with = "_exact_types"
-    )]
+    /// Give each value its declared type. This is the default
+    #[arg(long = "exact-types")]
     _exact_types: bool,
+    /// Send a received null back as null. This is the default
+    #[arg(long = "keep-nulls")]
+    _keep_nulls: bool,
     /// Write this file instead of stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
