@@ -346,7 +346,7 @@ impl Links {
             LinkEntry::Close { link, generation } => {
                 if let Some(queue) = self.queue_of(link, *generation) {
                     answers = queue.give_up(link, "its link or its receiver was removed");
-                    self.outgoing.remove_mut(link);
+                    self.remove_queue(link);
                     self.fences.raise(End::Outgoing(link.clone()), *generation);
                 }
             }
@@ -428,9 +428,18 @@ impl Links {
         if self.outgoing(link).is_some_and(stays) {
             return Outcome::Refused(Vec::new());
         }
-        self.outgoing.remove_mut(link);
+        self.remove_queue(link);
         self.fences.raise(End::Outgoing(link.into()), generation);
         Outcome::Done
+    }
+
+    /// Removes a queue. If it is held, its receiver can no longer confirm that no failed message was retried.
+    fn remove_queue(&mut self, link: &str) {
+        let state = self.outgoing(link).map(|queue| queue.state);
+        if matches!(state, Some(LinkState::Held { .. })) {
+            self.failed.mark_in_doubt(link);
+        }
+        self.outgoing.remove_mut(link);
     }
 
     /// Returns true if the queue was removed, and `generation` cannot recreate it.
@@ -475,6 +484,12 @@ impl Links {
     ///
     /// Links that exist only in `live` are kept as empty held links, so that they are not recreated automatically.
     pub(crate) fn replace(&mut self, position: LogId, live: &Self) {
+        // A failed message may have been retried since the snapshot. Only a linked fsm can rule that out.
+        for (link, _) in self.failed.clone().totals() {
+            if self.outgoing(link).is_none_or(|queue| queue.is_hook) {
+                self.failed.mark_in_doubt(link);
+            }
+        }
         let share = self.max_restored_queue_bytes();
         self.change_outgoing(|link, queue| {
             let granted = live.outgoing(link).map(|live_queue| live_queue.queue_bytes);

@@ -271,6 +271,31 @@ fn a_restored_message_may_have_been_retried_since_its_snapshot() {
 }
 
 #[test]
+fn a_restored_message_stays_refused_only_if_its_receiver_confirms_the_history() {
+    type EndHold = fn(&mut Pair);
+    let close = |pair: &mut Pair| {
+        pair.from.change(LinkEntry::Close {
+            link: LINK.into(),
+            generation: 0,
+        });
+    };
+    let ways: [(EndHold, &str); 3] = [
+        (|pair| pair.relink(Resumption::Exact), "refused refuse"),
+        (|pair| pair.relink(Resumption::Resend), "unknown refuse"),
+        (close, "unknown refuse"),
+    ];
+    for (end_hold, expected) in ways {
+        let mut pair = Pair::new();
+        pair.from.monotonic = Some(0);
+        pair.pay(&["send out (refuse)"]);
+        let saved = pair.from.export();
+        assert_eq!(pair.from.restore(&saved), Outcome::Done);
+        end_hold(&mut pair);
+        assert_eq!(pair.from.failed(), [expected]);
+    }
+}
+
+#[test]
 fn at_their_limit_failed_messages_refuse_only_messages_without_a_callback() {
     after_switch(|rig| {
         for (number, name) in (0..).zip(["a", "b", "c", "d"]) {
