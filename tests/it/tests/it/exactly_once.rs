@@ -128,12 +128,13 @@ fn a_key_outlives_any_load_and_travels_with_snapshots_and_backups() {
                 .apply_with_key(fsm, command.to_owned().into(), key),
         )
     };
-    let first = send(&cluster, "kv", "append a 1", "small").unwrap();
+    let first = send(&cluster, "kv", "put a 0", "small").unwrap();
+    cluster.coracle_ok(&["apply", "kv", "put a 1"]);
     cluster.coracle_ok(&["apply", "kv", &format!("put large {}", "x".repeat(2000))]);
     send(&cluster, "kv", "get large", "large").unwrap();
     flood(&cluster, "kv");
     let assert_remembered = |cluster: &Cluster, fsm: &str| {
-        let again = send(cluster, fsm, "append a 1", "small").unwrap();
+        let again = send(cluster, fsm, "put a 0", "small").unwrap();
         assert_eq!((again.replayed, again.index), (true, first.index), "{fsm}");
         let large = send(cluster, fsm, "get large", "large").unwrap_err();
         assert_eq!(large.exact_code(), Some("forgotten"), "{fsm}: {large}");
@@ -156,12 +157,12 @@ fn a_key_outlives_any_load_and_travels_with_snapshots_and_backups() {
     assert_remembered(&cluster, "copy");
 
     ok(&cluster, "fsm limits kv key_bytes=1000");
-    let refused = send(&cluster, "kv", "append a 2", "new").unwrap_err();
+    let refused = send(&cluster, "kv", "put a 2", "new").unwrap_err();
     assert_eq!(refused.code(), Some(Code::Quota), "{refused}");
     assert_remembered(&cluster, "kv");
     let health = cluster.coracle(&["health"]);
     let health = String::from_utf8_lossy(&health.stdout);
     assert!(health.contains("kv: its idempotency keys take"), "{health}");
     ok(&cluster, "fsm limits kv key_ms=0");
-    send(&cluster, "kv", "append a 2", "new").unwrap();
+    send(&cluster, "kv", "put a 2", "new").unwrap();
 }
