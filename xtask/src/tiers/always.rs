@@ -85,6 +85,7 @@ pub(crate) const EXTENDED: Tier = Tier {
         ("tests/it", "command_line::people::a_terminal_"),
         ("tests/it", "command_line::the_demo_works_on_a_terminal"),
         ("tests/it", "manual::"),
+        ("tests/it", "pauses::a_restored_copy_"),
         ("tests/languages", "schema::rust_"),
         ("tests/matrix", ""),
         ("tests/mutants", ""),
