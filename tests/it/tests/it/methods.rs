@@ -309,7 +309,7 @@ fn a_refusal_of_one_apply_is_undone_on_every_replica() {
     std::fs::write(&file, lines.concat()).unwrap();
     let file = file.to_str().unwrap();
     let applied = cluster.coracle(&["apply", "probe", "--lines", file, "--keep-going"]);
-    for (key, value) in [("a", "\"1\""), ("b", "null"), ("c", "\"3\"")] {
+    for (key, value) in [("a", "1"), ("b", "null"), ("c", "3")] {
         let found =
             cluster.coracle_ok(&["query", "probe", &format!("get {}", json!({"key": key}))]);
         assert_eq!(found.trim(), value, "{applied:?}");
