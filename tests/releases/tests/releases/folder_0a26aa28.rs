@@ -104,7 +104,10 @@ fn the_backup_without_a_key_becomes_a_new_cluster() {
     let saved = tempfile::tempdir().unwrap();
     extract(&kept(V0_4_0).join("backups.tar.gz"), saved.path());
     let location = saved.path().join("plain");
-    let (cluster, _) = Cluster::restore(&[location.to_str().unwrap(), "--nodes", "1"]);
+    let (mut cluster, _) = Cluster::restore_stopped(&[location.to_str().unwrap(), "--nodes", "1"]);
+    cluster.start_node(1);
+    // The node compiles four plugins, which takes minutes on a busy machine.
+    ok(&cluster, "health --wait 10m");
     check_restored(&cluster);
     check_tokens(&cluster);
 }
