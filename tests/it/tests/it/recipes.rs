@@ -42,6 +42,10 @@ const BLANKS: &[(&str, &str)] = &[
 /// Commands that need a fault, old data or downloaded packages, each with the test file that covers it.
 const ELSEWHERE: &[(&str, &str)] = &[
     (
+        "coracle failed list",
+        "tests/it/tests/it/messages/failed_work.rs",
+    ),
+    (
         "coracle token enable",
         "tests/releases/tests/releases/tokenless.rs",
     ),
