@@ -22,6 +22,10 @@ const RARE_EVERY: u64 = 32;
 /// The period, in seeds, of runs [with zones](Plan::in_zones). Zones combine with any scenario.
 const ZONES_EVERY: u64 = 9;
 
+/// The first seed whose cluster has version 0.5. Lower seeds run a cluster that 0.4 founded and that delays the
+/// adoption, so the regression tests among them keep the schedules in which their faults were found.
+pub const VERSION_FROM: u64 = 1_000_000;
+
 /// The first seed [with methods](Plan::with_methods). Seed `METHODS_FROM + n` is otherwise like seed `n`.
 pub const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 

@@ -1,6 +1,6 @@
 //! The reconciler of a simulated node, with its input and its schedule.
 
-use coracle_driver::directory::Founder;
+use coracle_driver::directory::{DirectoryCommand, Founder};
 use coracle_driver::steward::{Address, Reconciler, ReconcilerConfig, View};
 use coracle_proto::{Index, NodeId};
 
@@ -41,6 +41,17 @@ impl ReconcilerState {
             next: None,
             looks: false,
         }
+    }
+}
+
+/// Makes a reconciler found its cluster as 0.4 did, without first adopting the cluster version.
+pub(crate) fn without_version(command: DirectoryCommand, founders: u64) -> DirectoryCommand {
+    match command {
+        DirectoryCommand::UseFeature { members: 0, .. } => DirectoryCommand::FoundCluster {
+            cluster: CLUSTER.into(),
+            founders: (1..=founders).map(founder).collect(),
+        },
+        other => other,
     }
 }
 

@@ -11,7 +11,8 @@ use coracle_proto::NodeId;
 use super::operator::Requester;
 use super::waiters::Purpose;
 use super::{Action, World};
-use crate::plan::MS;
+use crate::plan::{MS, VERSION_FROM};
+use crate::watch::without_version;
 
 /// The timeout of one step, as on a real host, in nanoseconds.
 const STEP_TIMEOUT: u64 = 10_000 * MS;
@@ -96,6 +97,10 @@ impl World {
                 waiter: Some(waiter(group)),
             },
             ReconcileTask::Command(command) => {
+                let command = match self.plan.seed < VERSION_FROM {
+                    true => without_version(command, self.plan.nodes),
+                    false => command,
+                };
                 self.order([command].into(), Requester::Steward { node, number });
                 self.after(STEP_TIMEOUT, Action::GiveUp { number });
                 return;

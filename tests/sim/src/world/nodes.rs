@@ -12,6 +12,7 @@ use super::transfer::Transfer;
 use super::{Action, World};
 use crate::invariants::{Check, Harm, Refusal, violated};
 use crate::plan::MS;
+use crate::plan::VERSION_FROM;
 use crate::process::Running;
 
 /// The maximum number of entries that a worker applies in one turn.
@@ -623,8 +624,8 @@ impl World {
         let damaged = process.is_damaged();
         self.trace
             .note(now, (10, node), || format!("{node} starts"));
-        // Runs with methods adopt the version later, and a few runs never do.
-        if !self.plan.settings.methods && self.plan.seed % 9 != 4 {
+        // Runs with methods adopt the version later.
+        if !self.plan.settings.methods && self.plan.seed >= VERSION_FROM {
             self.tell(node, Event::Adopted(ClusterVersion::NEWEST));
         }
         for group in self.invariants.groups() {
