@@ -29,6 +29,7 @@ const BLANKS: &[(&str, &str)] = &[
     (" KEY", " $KEY"),
     (" DIR", " $DIR"),
     ("select NAME", "select $NAME"),
+    ("resume NAME", "resume $NAME"),
     ("6f1c02ab77d0e3c5", "$ID"),
     ("20260301T020000.000Z-1a2b", "$BACKUP"),
     ("c-57508239/218f1e", "$CLUSTER"),
