@@ -28,6 +28,8 @@ fn a_delay_survives_restarts_and_a_dead_node_blocks_the_adoption_only_until_it_i
         .into_iter()
         .for_each(|id| cluster.start_node(id));
     wait_for(&cluster, "cluster-version", "adopts 0.5 by itself in");
+    // This call also waits while the sender's plugin compiles.
+    ok(&cluster, "call sender confirmed");
     wait_for(&cluster, "call far received", "[5,6,7]");
     let early = refusal(&cluster, "fsm limits sender key_ms=5000");
     assert!(early.contains("coracle cluster-version adopt"), "{early}");

@@ -83,7 +83,6 @@ fn the_folder_keeps_its_keys_tokens_timers_and_messages_through_the_adoption() {
     adopt_cluster_version(&cluster);
     check_tokens(&cluster);
     check_data(&cluster);
-    check_lease(&cluster);
 
     // The same source, built with today's SDK, takes over the rows and the queued messages.
     let next = cluster.folder().join("next.wasm");
@@ -92,6 +91,7 @@ fn the_folder_keeps_its_keys_tokens_timers_and_messages_through_the_adoption() {
         ok(&cluster, &format!("upgrade {fsm} next.wasm"));
     }
     check_data(&cluster);
+    check_lease(&cluster);
     drain_held_link(&cluster);
     wait_for(&cluster, "call sender confirmed", "[1,2,3,4,5]");
     for fsm in ["kv", "locks", "shop/depot", "sender"] {

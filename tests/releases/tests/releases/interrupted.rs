@@ -139,6 +139,11 @@ fn a_backfill_converts_and_indexes_the_remaining_rows() {
     assert!((1..ROWS).contains(&pending.rows_done), "{pending:?}");
 
     ok(&cluster, "tenant quota shop commands_per_second=100000");
+    eventually_for(COMPILING, "the upgrade to end", || {
+        let status = cluster.run(cluster.client().upgrade_status("shop/depot"));
+        let pending = status.map_err(|error| error.to_string())?.pending;
+        pending.map_or(Ok(()), |pending| Err(format!("{pending:?}")))
+    });
 
     let in_town = Vec::from_iter((1..ROWS).step_by(400));
     let in_town = serde_json::to_string(&in_town).unwrap();
