@@ -23,7 +23,7 @@ fn a_pause_refuses_new_commands_and_outlasts_an_upgrade_a_rollback_and_restarts(
     assert_eq!(ok(&cluster, "call probe --key once add n=7"), first);
     // A client that retried the refusal would outlast the test.
     for line in ["call probe add n=1", "call probe --key new add n=1"] {
-        let refusal = by(&cluster, TOKEN, &format!("--timeout 1h {line}"), CONFLICT);
+        let refusal = by(&cluster, TOKEN, &format!("--timeout 10m {line}"), CONFLICT);
         has(&refusal, "`coracle fsm resume probe`");
     }
     let refusal = try_call(&cluster, "add", json!({"n": 1})).unwrap_err();
