@@ -56,6 +56,8 @@ fn a_delay_survives_restarts_and_a_dead_node_blocks_the_adoption_only_until_it_i
             .all(|id| !needs_version(&cluster, id))
     );
 
+    // With two replicas, this fsm would lose its majority along with the node.
+    ok(&cluster, "fsm remove shop/pair");
     cluster.kill(2);
     wait_for(&cluster, "cluster-version", "there was no answer from n2");
     let blocked = refusal(&cluster, "cluster-version adopt");
