@@ -139,12 +139,8 @@ fn use_as_archive(bytes: &[u8]) -> Option<()> {
     let mut archive = KeyArchive::of(&postcard::from_bytes(bytes).ok()?, Default::default())?;
     for (key, stamp) in [(1, 0), (2, u64::MAX)] {
         archive.advance((2, stamp), &Limits::default(), 1);
-        archive.take(KeyedOutcome {
-            key: [key; 16],
-            body: body_digest(bytes),
-            position: LogId::default(),
-            outcome: Outcome::Done,
-        });
+        let value = ArchivedKey::new(&body_digest(bytes), LogId::default(), Outcome::Done);
+        archive.take([key; 16], &value);
     }
     Some(())
 }

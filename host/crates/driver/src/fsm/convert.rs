@@ -10,7 +10,7 @@ use coracle_contract::{Digest, Explanation, Machines};
 use super::header::SnapshotHeader;
 use super::image_file::load;
 use super::instance::FrozenImage;
-use super::key_file::plain_sessions;
+use super::plain_sessions::plain_sessions;
 use super::rows_file::read_rows;
 use super::stop::{StepError, StopReason};
 use crate::task::Step;

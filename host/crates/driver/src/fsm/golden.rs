@@ -90,7 +90,7 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
     let mut archive = KeyArchive::default();
     archive.advance((2, 5), &Limits::default(), 9);
     archive.advance((2, 3_000_000_000_000), &Limits::default(), 9);
-    archive.take(keyed(Outcome::Done));
+    archive.take([1; 16], &archived(Outcome::Done));
     let mut keys = archive.summary();
     keys.files = 3;
     let switched = SnapshotHeader {
@@ -112,21 +112,20 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
     );
 }
 
-fn keyed(outcome: Outcome) -> KeyedOutcome {
-    KeyedOutcome {
-        key: [1; 16],
-        body: Digest([2; 32]),
-        position: LogId {
+fn archived(outcome: Outcome) -> ArchivedKey {
+    ArchivedKey::new(
+        &Digest([2; 32]),
+        LogId {
             term: 3,
             index: 400,
         },
         outcome,
-    }
+    )
 }
 
 #[test]
 fn archived_keys_have_their_golden_bytes() {
-    let archived = |bytes| ArchivedKey::from(keyed(Outcome::Ok(vec![7; bytes])));
+    let archived = |bytes| archived(Outcome::Ok(vec![7; bytes]));
     check(
         "golden/archived-keys.v1.hex",
         &[("small", archived(2)), ("large", archived(2000))],

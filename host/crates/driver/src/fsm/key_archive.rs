@@ -14,7 +14,6 @@ use coracle_contract::{Digest, Limits, Machines};
 use coracle_proto::{LogId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::keys::{Key, KeyedOutcome};
 use super::options::{KEY_GRACE, MAX_ARCHIVED_OUTCOME_BYTES};
 use super::verdict::Verdict;
 use crate::task::Outcome;
@@ -109,7 +108,7 @@ impl KeyArchive {
         &self.rows
     }
 
-    pub(super) fn get(&self, key: &Key) -> Result<Option<ArchivedKey>, StoreError> {
+    pub(super) fn get(&self, key: &[u8; 16]) -> Result<Option<ArchivedKey>, StoreError> {
         // Only an upload can have a malformed value. Its key then counts as used by another command.
         let malformed = ArchivedKey {
             body: [0; 16],
@@ -122,11 +121,11 @@ impl KeyArchive {
 
     /// Takes the oldest key of the table in memory. Returns false if the key's period has passed, so that it is
     /// forgotten.
-    pub(super) fn take(&mut self, keyed: KeyedOutcome) -> bool {
+    pub(super) fn take(&mut self, key: [u8; 16], value: &ArchivedKey) -> bool {
         let Some(generation) = self.ages.evict() else {
             return false;
         };
-        let (key, value) = (keyed.key, ArchivedKey::from(keyed).encode());
+        let value = value.encode();
         self.rows
             .insert_new(&table_name(generation), &key, Row::new(ROW_VERSION, &value))
             .expect("invariant: the archive has few tables, and one row version");
@@ -244,18 +243,15 @@ impl KeyAges {
     }
 }
 
-impl From<KeyedOutcome> for ArchivedKey {
-    fn from(keyed: KeyedOutcome) -> Self {
+impl ArchivedKey {
+    pub(super) fn new(body: &Digest, position: LogId, outcome: Outcome) -> Self {
         Self {
-            body: first_half(&keyed.body),
-            position: keyed.position,
-            outcome: Some(keyed.outcome)
-                .filter(|outcome| outcome.size() <= MAX_ARCHIVED_OUTCOME_BYTES),
+            body: first_half(body),
+            position,
+            outcome: Some(outcome).filter(|outcome| outcome.size() <= MAX_ARCHIVED_OUTCOME_BYTES),
         }
     }
-}
 
-impl ArchivedKey {
     pub(super) fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("invariant: serializing to memory cannot fail")
     }

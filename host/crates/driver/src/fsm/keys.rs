@@ -11,7 +11,7 @@ use coracle_contract::{Digest, Limits};
 use coracle_proto::{Index, LogId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::key_archive::KeyArchive;
+use super::key_archive::{ArchivedKey, KeyArchive};
 use super::options::{SESSION_BYTES, SESSION_COMMANDS, SESSION_OVERHEAD};
 use super::verdict::Verdict;
 use crate::Hasher;
@@ -117,7 +117,8 @@ impl IdempotencyKeys {
             && self.is_full(overflow)
             && let Some(oldest) = self.evict()
         {
-            let is_archived = overflow != Overflow::Forget && self.archive.take(oldest);
+            let value = ArchivedKey::new(&oldest.body, oldest.position, oldest.outcome);
+            let is_archived = overflow != Overflow::Forget && self.archive.take(oldest.key, &value);
             forgotten += usize::from(!is_archived);
         }
         debug_assert_eq!(

@@ -57,6 +57,7 @@ mod lockstep;
 mod lookahead;
 mod methods;
 mod migrating;
+mod new_file;
 mod options;
 mod outbox;
 mod output_mark;
@@ -64,6 +65,7 @@ mod outputs;
 mod overdue;
 mod participant;
 mod pause;
+mod plain_sessions;
 mod plan;
 mod plugin_stats;
 mod quarantine;
@@ -108,7 +110,6 @@ pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use host_state::TableStatus;
 pub use key_archive::ArchiveSummary;
-pub use key_file::plain_sessions;
 pub use label::Label;
 pub use options::{KEY_GRACE, MAX_ARCHIVED_OUTCOME_BYTES};
 pub use options::{
@@ -116,6 +117,7 @@ pub use options::{
     WorkerOptions,
 };
 pub use pause::Pause;
+pub use plain_sessions::plain_sessions;
 pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
 pub use required_limits::RequiredLimits;
 pub use rerun::{CandidatePlugin, FinalDifferences, Rerun};

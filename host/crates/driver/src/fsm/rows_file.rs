@@ -1,4 +1,4 @@
-//! Writes an fsm's rows to snapshot files and reads them back.
+//! Reads rows from snapshot files.
 
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
@@ -7,12 +7,8 @@ use coracle_contract::rows::{Rows, RowsError, RowsSummary, Store, StoreError, Tr
 
 use super::header::SnapshotHeader;
 use super::key_archive::ArchiveSummary;
-use super::label::Label;
 use super::options::CHUNK_BYTES;
-use super::replicated::ReplicatedState;
-use super::state_file::END_OF_RECORDS;
-use super::stop::StopReason;
-use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore, SnapshotWriter};
+use crate::{Section, SnapshotError, SnapshotReader};
 
 /// Where a snapshot has a set of rows.
 #[derive(Debug)]
@@ -23,36 +19,6 @@ pub(super) struct RowsPlace<'a> {
     pub(super) start: &'a [u8],
     /// Their linked files. Without any, the rows are plain.
     pub(super) files: Vec<TreeFile>,
-}
-
-/// Creates a snapshot file and writes it up to the end of the rows.
-pub(super) fn create(
-    store: &dyn SnapshotStore,
-    (header, below): (&SnapshotHeader, Option<&SnapshotRef>),
-    (replicated, label): (&ReplicatedState, Option<Label>),
-    rows: Option<&Rows>,
-) -> Result<Box<dyn SnapshotWriter>, StopReason> {
-    debug_assert_eq!(header.rows, rows.and_then(Rows::summary));
-    let (chunks, row_tree) = rows.map(Rows::linked).transpose()?.unzip();
-    let (key_chunks, key_tree) = replicated.archive().rows().linked()?;
-    let mut header = header.clone();
-    header.keys = replicated.archive().summary();
-    header.keys.files = key_tree.as_ref().map_or(0, |tree| tree.files.len() as u32);
-    let trees = row_tree.iter().flatten().chain(&key_tree);
-    let files = Vec::from_iter(trees.flat_map(|tree| &tree.files).cloned());
-    let mut writer =
-        store.create_linked((header.group, header.last), &header.encode(), below, &files)?;
-    replicated.write_sessions(writer.as_mut(), label)?;
-    if header.keys.rows.is_some() {
-        writer.write(Section::Sessions, &END_OF_RECORDS)?;
-    }
-    for chunk in key_chunks {
-        writer.write(Section::Sessions, &chunk?)?;
-    }
-    for chunk in chunks.into_iter().flatten() {
-        writer.write(Section::Rows, &chunk?)?;
-    }
-    Ok(writer)
 }
 
 /// Splits a snapshot's linked files into those of the fsm's tables and those of its idempotency keys.
@@ -180,6 +146,7 @@ fn damaged(reason: &dyn std::fmt::Display) -> SnapshotError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fsm::stop::StopReason;
 
     #[test]
     fn a_replica_waits_for_descriptors_and_halts_on_a_failing_disk() {

@@ -21,9 +21,9 @@ use super::image_file::{Changes, PageTree, Pause, write_pages};
 use super::instance::{FrozenImage, Instance};
 use super::label::Label;
 use super::lock::locked;
+use super::new_file;
 use super::options::WorkerContext;
 use super::replicated::ReplicatedState;
-use super::rows_file;
 use super::stop::{StepError, StopReason};
 use crate::task::Step;
 use crate::{MAX_LAYERS, SnapshotRef, SnapshotStore, SnapshotWriter};
@@ -260,7 +260,7 @@ impl SaveJob {
             below.map(|layer| &layer.snapshot),
         );
         let mut writer =
-            rows_file::create(store, (&header, below), (&self.replicated, label), rows)?;
+            new_file::create(store, (&header, below), (&self.replicated, label), rows)?;
         if has_state {
             self.write_state(writer.as_mut())?;
         }

@@ -18,10 +18,10 @@ use super::chain::ChainHead;
 use super::guest::Guest;
 use super::header::SnapshotHeader;
 use super::label::Label;
+use super::new_file;
 use super::options::{Backlog, WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::replicated::ReplicatedState;
-use super::rows_file;
 use super::saver::{SaveJob, SavedSnapshot, Saver};
 use super::stop::{StepError, StopReason};
 use super::verdict::Verdict;
@@ -206,7 +206,7 @@ impl Snapshots {
             ..header.clone()
         };
         let label = Label::of(&self.context.directory, header);
-        let mut writer = rows_file::create(
+        let mut writer = new_file::create(
             &*self.context.snapshots,
             (header, None),
             (replicated, label),
