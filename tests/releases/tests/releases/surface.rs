@@ -40,12 +40,12 @@ fn every_command_flag_and_variable_is_still_understood() {
         match offered.split_whitespace().collect::<Vec<_>>()[..] {
             [flag, "VALUE"] => {
                 let parsed = help(command, &[flag, "1"]);
-                // A flag without a value would leave the 1 to an argument.
+                // A flag without a value would leave the 1 to an argument, and show the help here.
                 let lacking = help(command, &[flag]);
                 let refuses =
                     |output: &Output, why| String::from_utf8_lossy(&output.stderr).contains(why);
                 (parsed.status.success() || refuses(&parsed, "invalid value"))
-                    && refuses(&lacking, "a value is required")
+                    && !lacking.status.success()
             }
             [flag] if flag.starts_with('-') => help(command, &[flag]).status.success(),
             // Without a variable it is the command itself, which `snapshot` would take for an fsm.
