@@ -8,7 +8,7 @@ import { isPlain } from "../bare.js";
  *   type?: string, title?: string, format?: string, enum?: unknown[], anyOf?: Form[], items?: Form, prefixItems?:
  *   Form[],
  *   properties?: Record<string, Form>, required?: string[], additionalProperties?: Form, propertyNames?: Form,
- *   "x-optional"?: boolean, "x-opaque"?: boolean,
+ *   "x-optional"?: boolean, "x-opaque"?: boolean, minimum?: number, maximum?: number,
  * }} Form
  */
 
