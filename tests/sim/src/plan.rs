@@ -271,7 +271,7 @@ impl Plan {
     pub(crate) fn spec(&self, version: u64, mut spec: MachineSpec) -> MachineSpec {
         if !self.settings.methods {
             // With `undo`, a refusal spoils its key, which the clients' history reveals unless the host undoes it.
-            if self.seed % 4 == 0 {
+            if self.seed.is_multiple_of(4) {
                 spec.config.push(("undo".into(), String::new()));
                 spec.config.sort();
             }
