@@ -7,7 +7,7 @@
 //! is a log entry that carries no client commands, such as a checkpoint or an upgrade. A *guest* is a running instance
 //! of a plugin.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::rows::StoreError;
 use coracle_contract::{Digest, Draws, Environment, Limits, MachineSpec, Schema, is_first_epoch};
@@ -563,7 +563,8 @@ impl ReplicatedState {
             self.sessions.advance(run.sequence, position, run_verdicts);
         }
         self.sessions.evict_over_limit();
-        let mut forgotten = 0;
+        // A key may reach the archive within its own batch, and a duplicate must not then store it again.
+        let (mut forgotten, mut stored) = (0, BTreeSet::new());
         let overflow = match self.version() {
             ClusterVersion::V0_4 => Overflow::Forget,
             ClusterVersion::V0_5 => Overflow::Archive {
@@ -584,6 +585,7 @@ impl ReplicatedState {
             if let Some(key) = header.key
                 && let Some(&(body, _)) = verdicts.keys.get(&key)
                 && !(batch.is_tentative(ordinal) && matches!(outcome, Outcome::NotYet(_)))
+                && stored.insert(key)
             {
                 let keyed = KeyedOutcome {
                     key,
