@@ -38,7 +38,6 @@
 //   names of classes, and hooks for somebody else's.
 // - `unsavedFields = ["cache"]`: fields of the machine that its constructor makes anew.
 // - `droppedTables = ["carts"]`: tables of an older build whose rows an upgrade deletes.
-// - `commandFuel = 2e10`: the fsm's limit `command_fuel` if that is not the default, for the collection of cycles.
 //
 // `Date.now()` is the time of the command, the same on all replicas, and so are random numbers. `console` writes into
 // the node's log. Who wants another form for the state adds `snapshot()`, which yields strings or bytes, and

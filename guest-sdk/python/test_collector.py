@@ -1,10 +1,9 @@
-"""Garbage with cycles goes, and no lack of fuel makes all commands fail."""
+"""Garbage with cycles goes, and no command pays for a full collection."""
 
 import gc
 import unittest
 import weakref
-from itertools import cycle, islice
-from unittest.mock import patch
+from unittest.mock import Mock
 
 from coracle.collector import MIN_GROWTH, Collector
 
@@ -14,20 +13,16 @@ class Ring:
         self.next = self
 
 
-class OutOfFuel(Exception):
-    pass
-
-
 class Collecting(unittest.TestCase):
     def setUp(self):
         self.addCleanup(gc.unfreeze)
-        self.index = self.blocks = 0
-        self.collector = Collector(lambda: self.index, lambda: self.blocks)
+        self.blocks = 0
+        self.host = Mock(["begin_collection", "end_collection"])
+        self.collector = Collector(self.host, lambda: self.blocks)
 
-    def entry(self, grows=0, gap=1):
-        self.index += gap
+    def entry(self, grows: int = 0) -> None:
         self.blocks += grows
-        self.collector.after_commands(1)
+        self.collector.after_commands()
 
     def old_garbage(self):
         ring = Ring()
@@ -40,7 +35,6 @@ class Collecting(unittest.TestCase):
         self.entry()
         self.assertEqual((young(), old() is None), (None, False))
         self.entry(1)
-        self.entry()
         self.assertIsNone(old())
 
     def test_a_start_does_not_walk_what_the_build_has_frozen(self):
@@ -48,37 +42,19 @@ class Collecting(unittest.TestCase):
         self.collector.collect(walks_frozen=False)
         self.assertEqual((young(), old() is None), (None, False))
 
-    def test_no_pattern_of_gaps_keeps_it_or_causes_a_warning(self):
-        for gaps in [2], [1000], [1, 1, 500], [*range(2, 200)]:
-            with self.subTest(gaps), self.assertNoLogs("coracle"):
-                old = self.old_garbage()
-                for gap in islice(cycle(gaps), 20):
-                    self.entry(2 * MIN_GROWTH, gap)
-                self.assertIsNone(old())
-
-    def test_a_heap_with_too_many_objects_is_walked_only_when_it_has_doubled(self):
-        self.blocks = 8 * MIN_GROWTH
-        self.collector.collect()
+    def test_a_large_heap_is_collected_when_it_has_grown_by_an_eighth(self) -> None:
+        self.entry(80 * MIN_GROWTH)
         old = self.old_garbage()
-        self.enterContext(patch("coracle.collector.MAX_OBJECTS", 0))
-        for is_gone in False, True:
-            self.entry(5 * MIN_GROWTH)
-            self.entry()
-            self.assertEqual(old() is None, is_gone)
+        self.entry(10 * MIN_GROWTH)
+        self.assertIsNotNone(old())
+        self.entry(1)
+        self.assertIsNone(old())
 
-    def test_few_commands_fail_if_the_fuel_is_never_enough(self):
-        def collect():
-            raise OutOfFuel
-
-        self.collector.collect = collect
-        failed = 0
-        with self.assertLogs("coracle") as logs:
-            for _ in range(2000):
-                before = vars(self.collector).copy()
-                try:
-                    self.entry(MIN_GROWTH // 16)
-                except OutOfFuel:
-                    vars(self.collector).update(before)
-                    failed += 1
-        self.assertIn(failed, range(1, 40))
-        self.assertIn("command_fuel", logs.output[0])
+    def test_only_a_full_collection_runs_on_lent_fuel(self) -> None:
+        old = self.old_garbage()
+        seen: list[tuple[str, bool]] = []
+        self.host.begin_collection.side_effect = lambda: seen.append(("begin", old() is None))
+        self.host.end_collection.side_effect = lambda: seen.append(("end", old() is None))
+        for grows in MIN_GROWTH, 1, 0:
+            self.entry(grows)
+        self.assertEqual(seen, [("begin", False), ("end", True)])

@@ -7,14 +7,14 @@ import * as environment from "coracle:fsm/environment@0.1.0";
 // @ts-expect-error Only a host has it.
 import { write } from "coracle:fsm/log@0.1.0";
 // @ts-expect-error Only a host has it.
-import { enable } from "coracle:fsm/version5@0.1.0";
+import { beginCollection, enable, endCollection } from "coracle:fsm/version5@0.1.0";
 // @ts-expect-error Only a host has it.
 import { exit } from "wasi:cli/exit@0.2.12";
 import { answerWriter } from "./answers.js";
 import { Misfit } from "./bare.js";
 import { SHORT, asciiBytes, encoded, isAscii, number, toBytes, toLetters, toText } from "./bytes.js";
 import { Classes, Root } from "./classes.js";
-import { COMMAND_FUEL, Collector } from "./collector.js";
+import { Collector } from "./collector.js";
 import { textReader } from "./commands.js";
 import { Refusal } from "./endings.js";
 import { drawFrom, importCheck } from "./entropy.js";
@@ -32,10 +32,6 @@ import { config, world } from "./world.js";
 
 /** The maximum number of bytes or characters transferred in one host call. */
 const CHUNK = 65_536;
-
-const TOO_LARGE =
-  "command_fuel seems too low to collect cycles of garbage in one command. If the machine creates cycles and " +
-  "its memory grows, raise that limit to 16 for each byte of memory, and declare it in `static commandFuel`";
 
 world.isHosted = true;
 world.index = () => Number(environment.index());
@@ -62,7 +58,7 @@ export function start(Machine, name, version, dispatcher) {
   checkImports();
   const toAnswer = resultEncoder(answerWriter(classes));
   // @ts-expect-error Only the engine has this global.
-  const collector = new Collector(__cqjs, Machine.commandFuel ?? COMMAND_FUEL, () => console.warn(TOO_LARGE));
+  const collector = new Collector(__cqjs, { beginCollection, endCollection });
   /** @type {any} */
   let machine;
   /** @type {Root} */
@@ -101,6 +97,7 @@ export function start(Machine, name, version, dispatcher) {
       /** @type {(string | Uint8Array)[]} */
       const reply = [number(lengths.getUint32(0, true))];
       let isText = true;
+      let isUndone = false;
       for (let at = 4; at < frame.length;) {
         const from = at + 4;
         at = from + lengths.getUint32(at, true);
@@ -111,10 +108,12 @@ export function start(Machine, name, version, dispatcher) {
         } catch (error) {
           if (!(error instanceof Refusal)) throw error;
           drain();
+          isUndone = true;
           reply.push("\x01", number(error.message.length), error.message);
         }
       }
-      collector.after(lengths.getUint32(0, true), frame.length, entry);
+      // The host discards a call with a refusal, so a collection would be wasted.
+      if (!isUndone) collector.after(lengths.getUint32(0, true), frame.length, entry);
       return (isText && asciiBytes(reply.join(""))) || encoded(reply);
     }),
 

@@ -2,26 +2,33 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { COMMAND_FUEL, Collector } from "../coracle/collector.js";
+import { Collector } from "../coracle/collector.js";
+
+/** The default of the limit `command_fuel`, and the fuel that the host lends to a collection per byte of memory. */
+const [COMMAND_FUEL, LENT_PER_BYTE] = [4e9, 190];
 
 /** An fsm whose commands make objects that stay, and cycles. A call that runs out of fuel is undone. */
 class Fsm {
   heap = { objects: 1000, cycles: 0 };
+  /** The fuel that the current call has used, and the part of it that the host has lent. */
   fuel = 0;
+  lent = 0;
   index = 0;
   /** Commands that have failed, the most cycles at any time, and all fuel of the collector. */
   failed = 0;
   peak = 0;
   spent = 0;
   rebuilds = 0;
-  hasWarned = false;
   memory = 256 << 20;
 
-  constructor(limit = COMMAND_FUEL, declared = COMMAND_FUEL) {
+  constructor(limit = COMMAND_FUEL) {
     this.limit = limit;
-    this.declared = declared;
     this.history = [];
     this.#rebuild();
+  }
+
+  get #bytes() {
+    return this.heap.objects * 124 + this.heap.cycles * 131;
   }
 
   #rebuild() {
@@ -35,20 +42,24 @@ class Fsm {
       this.fuel += heap.objects * 590 + heap.cycles * 1900;
       heap.cycles = 0;
     };
+    let [own, loan] = [0, 0];
+    const beginCollection = () => ([own, loan] = [this.fuel, this.#bytes * LENT_PER_BYTE]);
+    const endCollection = () => (this.lent += Math.min(this.fuel - own, loan));
     this.heap = heap;
-    this.collector = new Collector({ getMemoryUsage, runGc }, this.declared, () => (this.hasWarned = true));
+    this.collector = new Collector({ getMemoryUsage, runGc }, { beginCollection, endCollection });
     this.collector.look();
-    assert.ok(++this.rebuilds < 100, `calls keep failing, at ${this.index}`);
+    assert.ok(++this.rebuilds < 12, `calls keep failing, at ${this.index}`);
     for (const call of this.history) this.#run(call);
   }
 
   #run({ commands, objects, cycles, index }) {
     this.fuel = commands * (20_000 + (objects + cycles) * 3_500);
+    this.lent = 0;
     const own = this.fuel;
     this.collector.before(index);
     this.heap.objects += commands * objects;
     this.heap.cycles += commands * cycles;
-    if (this.heap.objects * 124 + this.heap.cycles * 131 > this.memory) return (this.fuel = Infinity);
+    if (this.#bytes > this.memory) return (this.fuel = Infinity);
     this.collector.after(commands, commands * 8, index);
     return this.fuel - own;
   }
@@ -57,7 +68,7 @@ class Fsm {
     const isHeavy = call.commands * (call.objects + call.cycles) * 3_500 > this.limit * 4;
     if (isHeavy) return false;
     this.spent += this.#run(call);
-    if (this.fuel > this.limit * Math.min(call.commands, 4)) return void this.#rebuild();
+    if (this.fuel - this.lent > this.limit * Math.min(call.commands, 4)) return void this.#rebuild();
     this.history.push(call);
     this.peak = Math.max(this.peak, this.heap.cycles);
     return true;
@@ -95,10 +106,9 @@ test("garbage that has filled the memory unseen is collected after a few failure
   assert.ok(fsm.failed > 0 && fsm.failed <= 3, `${fsm.failed}`);
 });
 
-test("with the former limit, few commands fail", () => {
-  for (const [entries, commands, most] of [[400, 256, 0], [100_000, 1, 60]]) {
-    const fsm = new Fsm(50e6).apply(entries, commands, { objects: 10 });
-    assert.ok(fsm.failed <= most, `${commands}: ${fsm.failed}`);
+test("with the former limit, no command fails", () => {
+  for (const [entries, commands] of [[400, 256], [100_000, 1]]) {
+    assert.equal(new Fsm(50e6).apply(entries, commands, { objects: 10 }).failed, 0, `${commands}`);
   }
 });
 
@@ -113,18 +123,17 @@ test("no command fails for a look at a large state", () => {
   }
 });
 
-test("a declared limit is used, and kept to", () => {
-  const large = Object.assign(new Fsm(4e10, 4e10), { memory: 2 ** 31 }).apply(12_000, 1, { objects: 1000 }).apply(100_000, 1, { cycles: 100 });
-  const small = new Fsm(50e6, 50e6).apply(600, 1, { objects: 1000 }).apply(100_000, 1, { objects: 1 });
+test("cycles are collected beside a state of any size, whatever the limit", () => {
+  const large = Object.assign(new Fsm(), { memory: 2 ** 31 }).apply(12_000, 1, { objects: 1000 }).apply(100_000, 1, { cycles: 100 });
+  const small = new Fsm(50e6).apply(600, 1, { objects: 1000 }).apply(100_000, 1, { cycles: 100 });
   assert.deepEqual([large.failed, small.failed], [0, 0]);
 });
 
-test("a lowered limit does not make all commands fail", () => {
-  const fsm = new Fsm(3e6).apply(20_000, 1, { objects: 1 });
-  assert.ok(fsm.failed <= 80 && fsm.hasWarned, `${fsm.failed}`);
+test("a lowered limit makes no command fail", () => {
+  assert.equal(new Fsm(3e6).apply(20_000, 1, { objects: 1 }).failed, 0);
 });
 
-test("no pattern of gaps in the log stops the collection, or causes a warning", () => {
+test("no pattern of gaps in the log stops the collection", () => {
   let [seed, count] = [1, 0];
   const below = (limit) => (seed = (seed * 48_271) % 2_147_483_647) % limit;
   const patterns = {
@@ -138,7 +147,7 @@ test("no pattern of gaps in the log stops the collection, or causes a warning", 
     for (const commands of [1, 2, 16]) {
       count = 0;
       const fsm = Object.assign(new Fsm(), { memory: 32 << 20 }).apply(5000, commands, { cycles: 4000 / commands, gap });
-      assert.deepEqual([fsm.failed, fsm.hasWarned], [0, false], `${name}, ${commands}`);
+      assert.equal(fsm.failed, 0, `${name}, ${commands}`);
     }
   }
 });

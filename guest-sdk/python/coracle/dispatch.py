@@ -91,7 +91,7 @@ class Dispatcher(Plugin):
             parts += HEAD(status, len(answer)), answer
         else:
             if self.collector:
-                self.collector.after_commands(count)
+                self.collector.after_commands()
         parts[0] = LENGTH(count)
         return b"".join(parts)
 

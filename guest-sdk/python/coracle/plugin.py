@@ -96,22 +96,23 @@ class Plugin:
 
     def begin_collecting(self) -> None:
         if Err is not None:
-            self.collector = Collector(host.index)
+            self.collector = Collector(host.version5)
             self.collector.collect(walks_frozen=False)
 
     @refusing()
     def apply(self, frame: bytes) -> bytes:
-        end, answers = 4, [frame[:4]]
+        end, answers, is_undone = 4, [frame[:4]], False
         while end < len(frame):
             start = end + 4
             end = start + int.from_bytes(frame[end:start], "little")
             try:
                 refused, answer = 0, self.on_apply(self.state, frame[start:end])
             except Refused as refusal:
-                refused, answer = 1, text_of(refusal)
+                refused, answer, is_undone = 1, text_of(refusal), True
             answers += ANSWER(refused, len(answer)), answer
-        if self.collector:
-            self.collector.after_commands(len(answers) // 2)
+        # The host discards a call with a refusal, so a collection would be wasted.
+        if self.collector and not is_undone:
+            self.collector.after_commands()
         return b"".join(answers)
 
     @refusing(Refused)

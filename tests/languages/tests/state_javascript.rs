@@ -108,6 +108,12 @@ fn random_states_go_through_a_backup_and_an_upgrade() {
     fs::write(&litter, line.repeat(5000)).expect("a file");
     cluster.coracle_ok(&["apply", "rich", "--lines", &litter.display().to_string()]);
     apply(r#"{"op":"litter","cycles":100}"#);
+
+    // This fuel limit is too low for a collection beside these objects, which the host pays for.
+    apply(r#"{"op":"grow","objects":100000}"#);
+    cluster.coracle_ok(&["fsm", "limits", "rich", "command_fuel=20000000"]);
+    let litter = litter.display().to_string();
+    cluster.coracle_ok(&["apply", "rich", "--lines", &litter, "--concurrency", "1"]);
 }
 
 #[test]

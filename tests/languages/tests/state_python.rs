@@ -101,11 +101,11 @@ fn no_garbage_stops_it(cluster: &Cluster) {
     fs::write(&lines, "{\"trial\":\"hoard\"}\n".repeat(400)).expect("a file");
     cluster.coracle_ok(&["apply", "rich", "--lines", &lines, "--concurrency", "1"]);
 
-    // This fuel limit is too low for a full heap traversal.
+    // This fuel limit is too low for a full heap traversal, which the host pays for.
     cluster.coracle_ok(&["fsm", "limits", "rich", "command_fuel=50000000"]);
     let grown = (0..150).map(|_| cluster.coracle(&["apply", "rich", r#"{"links":500}"#]));
     let failed = grown.filter(|output| !output.status.success()).count();
-    assert!(failed < 30, "{failed} of 150 commands have failed");
+    assert_eq!(failed, 0, "of 150 commands");
 
     cluster.coracle_ok(&["fsm", "limits", "rich", "command_fuel=5000000000"]);
     cluster.coracle_ok(&["apply", "rich", r#"{"links":0}"#]);

@@ -26,6 +26,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ("host/crates/contract/src/schema/types.rs", &[("parts of an argument", "MAX_STEPS")]),
     ("host/crates/contract/src/schema/output.rs", &[("steps per byte", "STEPS_PER_BYTE")]),
     ("host/crates/driver/src/fsm/options.rs", &[("fuel between", "checkpoint_fuel")]),
+    ("host/crates/runtime/src/collection.rs", &[("fuel for", "FUEL_PER_MIB")]),
     ("host/crates/runtime/src/stage.rs", &[("memories", "memories"), ("functions", "functions")]),
     ("host/crates/node/src/output/", &[("log output that a node", "MAX_WAITING_BYTES")]),
     ("host/crates/node/src/api/http/", &[("concurrent requests on an HTTP/2", "MAX_REQUESTS")]),

@@ -20,6 +20,7 @@ use coracle_os::page_faults;
 use wasmtime::Store;
 use wasmtime::component::TypedFunc;
 
+use crate::collection::CollectionFuel;
 use crate::exchange::{with_sink, with_source};
 use crate::exports::{
     ApplyResult, Functions, Guest, Purpose, QueryResult, StartResult, copied_bytes,
@@ -297,6 +298,8 @@ impl Instance {
             None => Random::new(environment, Call::Apply, ordinal),
         };
         self.begin(environment, random, ("command_fuel", fuel), copied)?;
+        let collection_fuel = CollectionFuel::new(self.limits());
+        self.store.data_mut().collection_fuel = collection_fuel;
         if let Some(origin) = origin {
             self.store.data_mut().origin = origin;
         }
@@ -307,6 +310,7 @@ impl Instance {
                 .typed::<(&[u8],), ApplyResult>(&*store)?
                 .call(store, (frame,))
         });
+        let fuel = fuel.saturating_add(self.store.data().collection_fuel.lent());
         self.fuel_used += fuel - self.store.get_fuel().map_err(host_fault)?.min(fuel);
         let (outcomes,) = called?;
         let replies = read(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {

@@ -9,6 +9,7 @@
 mod allowance;
 mod budget;
 mod cache;
+mod collection;
 mod compile;
 mod costs;
 mod depth;

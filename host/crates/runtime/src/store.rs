@@ -10,6 +10,7 @@ use coracle_contract::{Environment, Limits, Origin};
 use wasmtime::{Result, StoreContextMut, Trap};
 
 use crate::budget::{NoMemory, Share};
+use crate::collection::CollectionFuel;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
 use crate::image::Handles;
@@ -44,6 +45,7 @@ pub(crate) struct Data {
     /// The limit that gives this call its fuel.
     pub(crate) fuel_from: &'static str,
     pub(crate) state_fuel: StateFuel,
+    pub(crate) collection_fuel: CollectionFuel,
     /// The snapshot sink, set only during `snapshot`.
     pub(crate) sink: Option<SinkPort>,
     /// The snapshot source, set only during `restore`.
@@ -80,6 +82,7 @@ impl Data {
             random: Random::new(&CONSTANT, Call::Instantiate, 0),
             fuel_from: "start_fuel",
             state_fuel: StateFuel::default(),
+            collection_fuel: CollectionFuel::default(),
             sink: None,
             source: None,
             tables: None,
@@ -115,6 +118,7 @@ impl Data {
         self.origin = Origin::default();
         self.random = random;
         self.fuel_from = fuel_from;
+        self.collection_fuel = CollectionFuel::default();
     }
 
     /// Ends a call: makes the tables read-only, and logs any unfinished line.

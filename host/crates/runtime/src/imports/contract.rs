@@ -107,6 +107,18 @@ fn version5(linker: &mut Linker<Data>) -> Result<()> {
     instance.func_wrap("enable", |mut store: Context<'_>, (): ()| {
         charge(&mut store, 0)?;
         Ok(())
+    })?;
+    instance.func_wrap("begin-collection", |mut store: Context<'_>, (): ()| {
+        charge(&mut store, 0)?;
+        let (left, memory) = (store.get_fuel()?, store.data().limiter.memory());
+        let fuel = store.data_mut().collection_fuel.begin(left, memory);
+        store.set_fuel(fuel)
+    })?;
+    instance.func_wrap("end-collection", |mut store: Context<'_>, (): ()| {
+        charge(&mut store, 0)?;
+        let left = store.get_fuel()?;
+        let fuel = store.data_mut().collection_fuel.end(left);
+        store.set_fuel(fuel)
     })
 }
 
