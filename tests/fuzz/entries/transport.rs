@@ -21,6 +21,7 @@ pub fn hello(epochs: Vec<u32>) -> Vec<u8> {
             zone: Some("eu-1a".to_owned()),
         }),
         epochs,
+        time: Some(1_800_000_000),
     };
     hello.encode().map_or_else(|_| Vec::new(), Into::into)
 }

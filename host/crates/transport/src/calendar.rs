@@ -1,8 +1,8 @@
-//! The time source for issuing and validating certificates.
+//! The time source for certificates and handshakes.
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
@@ -12,6 +12,7 @@ use rustls::time_provider::TimeProvider;
 pub struct Calendar {
     now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
     is_disputed: Arc<dyn Fn() -> bool + Send + Sync>,
+    on_lag: Arc<dyn Fn(Duration) + Send + Sync>,
 }
 
 impl Calendar {
@@ -20,6 +21,7 @@ impl Calendar {
         Self {
             now: Arc::new(now),
             is_disputed: Arc::new(|| false),
+            on_lag: Arc::new(|_| {}),
         }
     }
 
@@ -32,6 +34,23 @@ impl Calendar {
             is_disputed,
             ..self
         }
+    }
+
+    /// Sets a function that learns how far this time is behind that of a dialled peer, before the connection is used.
+    #[must_use]
+    pub fn on_lag(self, on_lag: impl Fn(Duration) + Send + Sync + 'static) -> Self {
+        let on_lag = Arc::new(on_lag);
+        Self { on_lag, ..self }
+    }
+
+    /// Returns the seconds since the Unix epoch, unless the time is disputed.
+    pub(crate) fn undisputed_seconds(&self) -> Option<u64> {
+        (!self.is_disputed()).then(|| self.unix().as_secs())
+    }
+
+    pub(crate) fn report_peer_time(&self, seconds: u64) {
+        let lag = seconds.saturating_sub(self.unix().as_secs());
+        (self.on_lag)(Duration::from_secs(lag));
     }
 
     pub(crate) fn is_disputed(&self) -> bool {

@@ -50,7 +50,7 @@ impl Config {
             });
         }
         Tls::new(self)?;
-        match Hello::new(self, u64::MAX).encode() {
+        match Hello::new(self, u64::MAX).at(Some(u64::MAX)).encode() {
             Ok(hello) if hello.len() <= MAX_HELLO_BYTES => Ok(()),
             _ => Err(TransportError::LongHello),
         }

@@ -123,6 +123,9 @@ async fn greet(
         .await
         .and_then(|greeted| {
             greeted.hello.check_features(&shared.required.borrow())?;
+            if let Some(time) = greeted.hello.time {
+                shared.limits.calendar.report_peer_time(time);
+            }
             Ok(greeted)
         });
     greeted.map_err(|error| {

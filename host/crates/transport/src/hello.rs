@@ -26,6 +26,8 @@ pub(crate) struct Hello {
     pub(crate) epochs: Vec<u32>,
     /// The release information, which version 0.1.0 does not send.
     pub(crate) introduction: Option<Introduction>,
+    /// The time of a node that answers a dialer, in seconds since the Unix epoch, unless that time is in doubt.
+    pub(crate) time: Option<u64>,
 }
 
 /// The postcard wire form of a hello, which is followed by the [`Introduction`]. It is read before version negotiation,
@@ -87,6 +89,15 @@ impl Hello {
             incarnation,
             epochs: config.epochs.clone(),
             introduction: Some(config.introduction.clone()),
+            time: None,
+        }
+    }
+
+    /// Returns this hello with a time.
+    pub(crate) fn at(&self, time: Option<u64>) -> Self {
+        Self {
+            time,
+            ..self.clone()
         }
     }
 
@@ -206,17 +217,23 @@ impl Hello {
             return Ok(bytes.into());
         };
         let bytes = postcard::to_extend(introduction, bytes)?;
-        Ok(match &introduction.zone {
-            Some(zone) => postcard::to_extend(zone, bytes)?.into(),
-            None => bytes.into(),
+        let zone = introduction.zone.as_deref();
+        Ok(match (zone, self.time) {
+            (_, Some(time)) => {
+                postcard::to_extend(&(zone.unwrap_or_default(), time), bytes)?.into()
+            }
+            (Some(zone), None) => postcard::to_extend(zone, bytes)?.into(),
+            (None, None) => bytes.into(),
         })
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
         let (sent, rest) = postcard::take_from_bytes::<WireHello>(bytes)?;
-        let introduction = match rest {
-            [] => None,
-            rest => Some(read_introduction(rest)?),
+        let (introduction, time) = match rest {
+            [] => (None, None),
+            rest => {
+                read_introduction(rest).map(|(introduction, time)| (Some(introduction), time))?
+            }
         };
         Ok(Self {
             versions: Versions {
@@ -228,19 +245,25 @@ impl Hello {
             incarnation: sent.incarnation,
             epochs: sent.epochs,
             introduction,
+            time,
         })
     }
 }
 
-/// Decodes the introduction and the optional zone. Ignores later fields, which a newer node always precedes with a
-/// (possibly empty) zone.
-fn read_introduction(bytes: &[u8]) -> Result<Introduction, postcard::Error> {
+/// Decodes the introduction, and the optional zone and time. Ignores later fields, which a newer node always precedes
+/// with a zone and a time, even if they are empty and 0.
+fn read_introduction(bytes: &[u8]) -> Result<(Introduction, Option<u64>), postcard::Error> {
     let (mut introduction, rest) = postcard::take_from_bytes::<Introduction>(bytes)?;
-    if !rest.is_empty() {
-        let (zone, _) = postcard::take_from_bytes::<String>(rest)?;
-        introduction.zone = (!zone.is_empty()).then_some(zone);
+    if rest.is_empty() {
+        return Ok((introduction, None));
     }
-    Ok(introduction)
+    let (zone, rest) = postcard::take_from_bytes::<String>(rest)?;
+    introduction.zone = (!zone.is_empty()).then_some(zone);
+    let time = match rest {
+        [] => 0,
+        rest => postcard::from_bytes(rest)?,
+    };
+    Ok((introduction, (time != 0).then_some(time)))
 }
 
 #[cfg(test)]
@@ -254,6 +277,7 @@ impl Hello {
             incarnation,
             epochs: vec![1],
             introduction: None,
+            time: None,
         }
     }
 }
@@ -307,6 +331,20 @@ mod tests {
     }
 
     #[test]
+    fn a_time_follows_the_zone() {
+        let hello = introduced(&["timers", "tokenless"]);
+        let (before, hello) = (hello.encode(), hello.at(Some(1_800_000_000)));
+        let bytes = hello.encode().expect("encodes");
+        assert!(bytes.starts_with(&before.expect("encodes")));
+        coracle_golden::check(
+            "golden/hello.v4.hex",
+            &[("prod-3", hello)],
+            |hello| hello.encode().expect("encodes").into(),
+            |bytes| Hello::decode(bytes).expect("decodes"),
+        );
+    }
+
+    #[test]
     fn of_the_two_releases_that_claim_version_1_the_first_is_refused() {
         let own = Hello::of("prod", NodeId(1), 0);
         let check = |bytes| own.check(&Hello::decode(bytes).expect("decodes"), NodeId(3));
@@ -346,7 +384,7 @@ mod tests {
     fn fields_added_by_a_newer_version_are_ignored() {
         let hello = introduced(&["timers"]);
         let mut bytes = hello.encode().expect("encodes").to_vec();
-        bytes.extend_from_slice(b"\0something new");
+        bytes.extend_from_slice(b"\0\0something new");
         assert_eq!(Hello::decode(&bytes).expect("decodes"), hello);
     }
 

@@ -176,7 +176,8 @@ async fn admit(shared: &Shared, incoming: Incoming) -> Result<AdmittedConnection
         return Err(AdmitError::NotAccepted(node, refusal));
     }
     let required = shared.required.borrow().clone();
-    let greeted = shared.hello.answer(&connection, node, &required).await;
+    let hello = shared.hello.at(shared.limits.calendar.undisputed_seconds());
+    let greeted = hello.answer(&connection, node, &required).await;
     let greeted = greeted.map_err(|error| refuse(error.into()))?;
     Ok(AdmittedConnection::Peer(PeerConnection {
         connection,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_client::{Client, Endpoint, MemberRole, QueryOptions};
-use coracle_it::{Cluster, eventually, skip};
+use coracle_it::{Cluster, TOKEN, eventually, skip};
 use coracle_transport::identity::Validity;
 
 const YEAR: i64 = 365;
@@ -155,6 +155,40 @@ fn readiness(cluster: &Cluster, node: u64) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     answer
+}
+
+#[test]
+fn a_node_whose_clocks_stood_still_proposes_no_keyed_command_that_it_held() {
+    use std::io::{Read as _, Write as _};
+    let Some(mut clocks) = Clocks::start(&[0, 0, 0]) else {
+        return;
+    };
+    clocks.cluster.create_fsm("c", "counter", &[]);
+    for (days, is_applied) in [(0, true), (1, false)] {
+        clocks.cluster.pause(3);
+        let mut held = std::net::TcpStream::connect(clocks.cluster.addresses(3).1).unwrap();
+        let request = format!(
+            "POST /v1/fsms/c/apply HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: 1\r\n\
+             Authorization: Bearer {TOKEN}\r\nIdempotency-Key: day-{days}\r\nCoracle-Timeout: 2m\r\n\r\n1"
+        );
+        held.write_all(request.as_bytes()).unwrap();
+        // For n3, these days pass within a few seconds.
+        clocks.cluster.kill(1);
+        clocks.cluster.kill(2);
+        clocks.start_node(1, days);
+        clocks.start_node(2, days);
+        assert_eq!((clocks.commanded(1), clocks.commanded(2)), (days, days));
+
+        clocks.cluster.resume(3);
+
+        let mut answer = String::new();
+        held.read_to_string(&mut answer).unwrap();
+        assert_eq!(answer.contains("was frozen"), !is_applied, "{answer}");
+        assert_eq!(
+            clocks.cluster.coracle_ok(&["query", "c", "sum"]).trim(),
+            "1"
+        );
+    }
 }
 
 #[test]

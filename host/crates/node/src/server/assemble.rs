@@ -349,7 +349,7 @@ fn tasks(services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&services.monitor).watch_progress()),
         tokio::spawn(Arc::clone(&services.features).enable_new_cluster_features()),
         tokio::spawn(Arc::clone(&services.adoption).run()),
-        tokio::spawn(Arc::clone(&services.commands.freezes).watch()),
+        tokio::spawn(Arc::clone(&parts.cluster.time.freezes).watch()),
     ]
 }
 

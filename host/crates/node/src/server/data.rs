@@ -2,7 +2,6 @@
 
 pub(super) mod commands;
 pub(super) mod feeds;
-pub(super) mod freezes;
 pub(super) mod inspection;
 mod liveness;
 pub(super) mod meter;

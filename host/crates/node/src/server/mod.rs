@@ -23,7 +23,9 @@
 //! | `storage` | the data directory |
 //! | `consensus`, `peers` | the consensus and log threads; requests to peers |
 //! | `cluster` | the watchable view of the directory, leaders, fsm status and tenant usage |
-//! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; effective settings; the time source |
+//! | `time` | the time source |
+//! | `freezes` | detection of times in which this node did not run |
+//! | `rpc`, `settings` | requests, replies and failures between nodes; effective settings |
 //! | `alarm`, `clock`, `epochs`, `first_start`, `state_file`, `queue`, `reserve`, `row_store`, `system_limits` | modules without dependencies |
 
 mod adoption;
@@ -47,6 +49,7 @@ mod failed_work;
 mod failpoints;
 mod features;
 mod first_start;
+mod freezes;
 mod fsms;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../../tests/fuzz/entries/server.rs"]

@@ -11,6 +11,7 @@ use coracle_transport::Calendar;
 use tokio::sync::Notify;
 
 use super::clock::Clock;
+use super::freezes::Freezes;
 use crate::config::Config;
 
 /// Entries and timers count in nanoseconds, and clients in milliseconds.
@@ -22,6 +23,7 @@ pub(super) struct Time {
     keeper: Mutex<Timekeeper>,
     /// Notified when the clock's status changes.
     pub(super) changed: Notify,
+    pub(super) freezes: Arc<Freezes>,
 }
 
 /// The system clock and the node's effective time, in nanoseconds since the Unix epoch.
@@ -39,6 +41,7 @@ impl Time {
             clock: Clock::start(),
             keeper: Mutex::new(keeper),
             changed: Notify::new(),
+            freezes: Freezes::new(),
         }
     }
 
@@ -58,7 +61,9 @@ impl Time {
 
     pub(super) fn calendar(self: &Arc<Self>) -> Calendar {
         let (time, judged) = (Arc::clone(self), Arc::clone(self));
+        let freezes = Arc::clone(&self.freezes);
         Calendar::new(move || time.date())
+            .on_lag(move |lag| freezes.note_lag(lag))
             .disputed_while(move || judged.read().standing != ClockStatus::Trusted)
     }
 

@@ -24,7 +24,6 @@ use crate::api::{self, ApiError, Caller, Message};
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::data::freezes::Freezes;
 use crate::server::data::meter::{CallOutcome, Meter, RequestKind};
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::Fsms;
@@ -50,7 +49,6 @@ pub(crate) struct Commands {
     router: Arc<Router>,
     throttle: Arc<Throttle>,
     meter: Arc<Meter>,
-    pub(crate) freezes: Arc<Freezes>,
 }
 
 impl Commands {
@@ -69,7 +67,6 @@ impl Commands {
             router: Arc::clone(&parts.router),
             throttle: Arc::clone(throttle),
             meter: Arc::clone(meter),
-            freezes: Freezes::new(),
         })
     }
 
@@ -342,7 +339,7 @@ impl Commands {
         work: impl Future<Output = Result<Applied, Failure>>,
     ) -> Result<Applied, Failure> {
         match has_key {
-            true => self.freezes.guard(work).await,
+            true => self.cluster.time.freezes.guard(work).await,
             false => work.await,
         }
     }

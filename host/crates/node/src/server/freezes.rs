@@ -2,6 +2,9 @@
 //!
 //! Meanwhile a retry may have been applied through another node, and its key may have expired. The node cannot tell for
 //! how long a request has waited in a socket, so it also refuses the keyed commands that it reads right after a freeze.
+//!
+//! If a hypervisor stops both clocks too, the node's time is behind afterwards. Its peers have closed their connections
+//! by then, and a new handshake reports the lag before the connection can carry a command.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -72,6 +75,12 @@ impl Freezes {
         .await
     }
 
+    /// Takes note of how far this node's time is behind a peer's.
+    pub(crate) fn note_lag(&self, lag: Duration) {
+        let mut observations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        observations.note_pause(lag);
+    }
+
     /// Returns the number of freezes so far, or `None` right after one.
     fn observe(&self, ticks: u32) -> Option<u64> {
         let mut observations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -84,10 +93,14 @@ impl Observations {
         let (monotonic, wall) = std::mem::replace(&mut self.last, now);
         let pause = (now.0 - monotonic).max(now.1.duration_since(wall).unwrap_or_default());
         self.draining = self.draining.saturating_sub(ticks);
+        self.note_pause(pause);
+        (self.draining == 0).then_some(self.freezes)
+    }
+
+    fn note_pause(&mut self, pause: Duration) {
         if pause >= MIN_FREEZE {
             (self.freezes, self.draining) = (self.freezes + 1, DRAIN_TICKS);
         }
-        (self.draining == 0).then_some(self.freezes)
     }
 }
 
