@@ -96,7 +96,7 @@ pub fn failpoints_binary() -> PathBuf {
 }
 
 impl Cluster {
-    /// Starts `count` nodes, and waits until each of them answers and knows a leader.
+    /// Starts `count` nodes, and waits until each of them answers, and knows a leader and the members.
     pub fn start(count: u64) -> Self {
         Self::start_with(count, "")
     }
@@ -143,9 +143,14 @@ impl Cluster {
         for id in 1..=count {
             cluster.start_node(id);
         }
-        // A majority can elect a leader before the last node listens.
+        // A majority can elect a leader before the last node listens, and the leader records the members afterwards.
         for id in 1..=count {
             cluster.wait_for_node(id);
+            eventually(&format!("n{id} to know the members"), || {
+                let list = cluster.run(cluster.client_of(&[id]).members());
+                let known = list.map_err(|error| error.to_string())?.members.len();
+                (known > 0).then_some(()).ok_or("it knows none".to_owned())
+            });
         }
         cluster
     }
