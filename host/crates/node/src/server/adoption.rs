@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use coracle_client::{ClusterVersionInfo, Code};
 use coracle_driver::Disk;
+use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::features::{Feature, FeatureSupport};
 use coracle_driver::version::{ADOPT_AFTER, ClusterVersion, Readiness, time_until_adoption};
 use coracle_proto::{GroupId, NodeId};
@@ -84,6 +85,7 @@ impl Adoption {
         let (deadline, census) = (Instant::now() + ATTEMPT_TIMEOUT, self.census());
         let members = self.ask(&census, false, deadline).await;
         if time_until_adoption(&members) == Some(Duration::ZERO)
+            && Instant::now() < deadline
             && let Ok(command) = census.first_use(Feature::Version5)
         {
             self.router.prepare(command, deadline).await?;
@@ -104,11 +106,13 @@ impl Adoption {
     pub(crate) async fn delay(&self, deadline: Instant) -> Result<ClusterVersionInfo, Failure> {
         self.answer(true).await?;
         let members = self.ask(&self.census(), true, deadline).await;
-        // An attempt that began before the delay may still succeed, so report only after it has ended.
+        // An attempt that began before the delay may still succeed, so report only after it has ended. Its entry may
+        // not be committed yet, which only a later entry settles. This one changes nothing, and 0.4 can read it.
         let promised_until = *self.promised_until.lock().await;
         tokio::time::sleep_until(promised_until).await;
+        let group = GroupId::SYSTEM;
         self.router
-            .catch_up(deadline)
+            .prepare(DirectoryCommand::DropFsm { group }, deadline)
             .await
             .map_err(Failure::in_doubt)?;
         if self.is_adopted() {
