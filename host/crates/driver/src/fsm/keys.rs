@@ -88,6 +88,16 @@ impl IdempotencyKeys {
         })
     }
 
+    /// Returns true if a key is both in memory and in the archive.
+    pub(super) fn has_duplicate(&self) -> Result<bool, StoreError> {
+        for keyed in &self.order {
+            if self.archive.get(&keyed.key)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// See [`KeyArchive::advance`].
     pub(super) fn advance(&mut self, stamp: (Term, u64), limits: &Limits) -> u64 {
         self.archive.advance(stamp, limits, self.order.len() as u64)

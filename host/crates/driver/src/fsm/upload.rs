@@ -14,7 +14,6 @@ use coracle_contract::{
 use super::header::SnapshotHeader;
 use super::host_state::HostState;
 use super::image_file::load;
-use super::key_archive::KeyArchive;
 use super::key_file::read_archive;
 use super::keys::IdempotencyKeys;
 use super::options::CHUNK_BYTES;
@@ -89,12 +88,21 @@ impl Upload {
         }
     }
 
-    /// Reads the archived keys, which directly follow what [`read_session_section`](Self::read_session_section) reads.
-    pub(super) fn archive(&mut self, machines: &dyn Machines) -> Result<KeyArchive, StepError> {
+    /// Adds the archived keys, which directly follow what [`read_session_section`](Self::read_session_section) reads.
+    pub(super) fn read_archive(
+        &mut self,
+        machines: &dyn Machines,
+        keys: &mut IdempotencyKeys,
+    ) -> Result<(), StepError> {
         let read = read_archive(machines.store(), self.reader.as_mut(), &self.first_archived);
-        match read.map_err(|error| missing(self.digest, error))? {
-            Err(RowsError::Store(error)) => Err(StopReason::from(error).into()),
-            archive => archive.map_err(unreadable),
+        keys.archive = match read.map_err(|error| missing(self.digest, error))? {
+            Err(RowsError::Store(error)) => return Err(StopReason::from(error).into()),
+            archive => archive.map_err(unreadable)?,
+        };
+        // Archiving such a key again would falsify the archive's totals, which stops the fsm.
+        match keys.has_duplicate().map_err(StopReason::from)? {
+            true => Err(unreadable("the file contains an idempotency key twice")),
+            false => Ok(()),
         }
     }
 

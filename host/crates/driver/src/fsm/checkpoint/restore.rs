@@ -134,7 +134,7 @@ impl Checkpoint<'_> {
         self.save_until(0)?;
         let (mut keys, host_state) =
             upload.read_session_section(self.replicated.host_state().is_some())?;
-        keys.archive = upload.archive(&*self.context.machines)?;
+        upload.read_archive(&*self.context.machines, &mut keys)?;
         let host = HostPart {
             spec: spec.clone(),
             schema: self.guest.schema(),

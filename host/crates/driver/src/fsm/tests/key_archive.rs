@@ -9,11 +9,11 @@ use coracle_proto::EntryKind;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::rig::{GROUP, Rig, command, spec};
+use super::rig::{GROUP, Rig, command, outcome, spec};
 use crate::fsm::{KEY_GRACE, MAX_ARCHIVED_OUTCOME_BYTES, SnapshotHeader, WorkerOptions};
 use crate::payload::{Body, encode_commands};
-use crate::task::{Answer, NotApplied};
-use crate::{SnapshotRef, SnapshotStore as _};
+use crate::task::{Answer, NotApplied, Outcome};
+use crate::{Section, SnapshotRef, SnapshotStore as _};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -219,6 +219,48 @@ fn a_restore_brings_back_the_archived_keys_of_its_snapshot() {
 
     assert!(rig.is_retry("saved"));
     assert!(!rig.is_retry("later"));
+}
+
+#[test]
+fn an_upload_with_a_key_in_memory_and_in_its_archive_is_refused() {
+    let mut rig = switched(1 << 20);
+    for key in ["archived", "second", "third"] {
+        rig.send(key);
+    }
+    let snapshot = rig.checkpoint();
+    let [old, new] = ["third", "archived"].map(|key| command("", Some(key)).key.unwrap());
+    rig.snapshots
+        .replace(&snapshot, Section::Sessions, &old, &new);
+    rig.snapshots.add_image(&snapshot);
+
+    let restored = outcome(rig.host(Body::Restore {
+        image: snapshot.digest,
+        fresh: false,
+        fills_indexes: false,
+    }));
+
+    assert!(
+        matches!(restored, Outcome::HostEntryFailed { .. }),
+        "{restored:?}"
+    );
+    assert!(rig.is_retry("third"));
+}
+
+#[test]
+fn a_key_that_a_batch_has_twice_is_archived_once() {
+    let mut rig = switched(1);
+    let keys = ["k", "a", "b", "c", "k"].map(|key| ("put a 1", Some(key)));
+    rig.keyed(&keys);
+    rig.displace();
+
+    let snapshot = rig.checkpoint();
+    let archived = rig.header_of(&snapshot).keys.rows.unwrap();
+    let count: u64 = archived
+        .tables
+        .iter()
+        .flat_map(|table| table.versions.values())
+        .sum();
+    assert_eq!(count, 4);
 }
 
 #[derive(Debug, Clone)]

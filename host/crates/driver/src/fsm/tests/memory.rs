@@ -115,6 +115,15 @@ impl MemorySnapshots {
         *other.files.lock().unwrap() = self.files.lock().unwrap().clone();
     }
 
+    /// Replaces the first occurrence of some bytes in a section of a file.
+    pub(super) fn replace(&self, file: &SnapshotRef, section: Section, old: &[u8], new: &[u8]) {
+        let mut files = self.files.lock().unwrap();
+        let sections = &mut files.get_mut(&file.last).unwrap().sections;
+        let bytes = sections.get_mut(&(section as u8)).unwrap();
+        let at = bytes.windows(old.len()).position(|part| part == old);
+        bytes[at.unwrap()..][..old.len()].copy_from_slice(new);
+    }
+
     /// Changes a section of every file.
     pub(super) fn damage(&self, section: Section) {
         for file in self.files.lock().unwrap().values_mut() {
