@@ -319,35 +319,34 @@ impl Instance {
         let asks_caller = self.asks_caller();
         let default_record = CallRecord::default();
         let call_record = match call_record {
-            None if !asks_caller => return self.call(environment, batch.frame()).map(drop),
+            None if !asks_caller => {
+                let output = self.call(environment, batch.frame())?;
+                return self.check_repeated(&output);
+            }
             call_record => call_record.unwrap_or(&default_record),
         };
         for ordinals in call_record.calls(batch.len(), self.takes_one()) {
             if call_record.has_streams_by_ordinal {
                 self.select_stream(ordinals[0] as u32);
             }
-            match self.schema.is_some() {
-                true => self.repeat_call(environment, &Call::of_clients(batch, &ordinals))?,
-                false => self.apply(environment, batch, &ordinals).map(drop)?,
+            if self.schema.is_some() {
+                self.repeat_call(environment, &Call::of_clients(batch, &ordinals))?;
+            } else {
+                let output = self.apply(environment, batch, &ordinals)?;
+                self.check_repeated(&output)?;
             }
         }
         Ok(())
     }
 
+    fn check_repeated(&self, output: &Output) -> Result<(), StepError> {
+        let is_refusal = |reply: &Reply| matches!(reply, Reply::Refused(_));
+        check_kept(self.undoes_refusals() && output.replies.iter().any(is_refusal))
+    }
+
     fn repeat_call(&mut self, environment: &Environment, call: &Call) -> Result<(), StepError> {
-        match self
-            .call_methods(environment, call)?
-            .iter()
-            .any(|result| result.needs_undo)
-        {
-            // This happens only when a different plugin replays its predecessor's commands.
-            true => Err(GuestFailure::bad_result(
-                Step::Apply,
-                "the plugin refused a command that was previously applied",
-            )
-            .into()),
-            false => Ok(()),
-        }
+        let returned = self.call_methods(environment, call)?;
+        check_kept(returned.iter().any(|result| result.needs_undo))
     }
 
     /// Runs a query. Queries may modify memory, so never call this on the instance that applies commands, and
@@ -428,5 +427,14 @@ impl Instance {
         let mut sink = StateSink::new(writer, limits.snapshot_bytes);
         let written = self.snapshot(environment, &mut sink);
         sink.finish().and(written)
+    }
+}
+
+/// Fails a replay whose call would have to be undone. That happens only when a plugin replays its predecessor's commands.
+fn check_kept(needs_undo: bool) -> Result<(), StepError> {
+    let detail = "the plugin refused a command that was previously applied";
+    match needs_undo {
+        true => Err(GuestFailure::bad_result(Step::Apply, detail).into()),
+        false => Ok(()),
     }
 }

@@ -218,6 +218,27 @@ fn an_upgrade_whose_tail_fails_in_the_new_one_keeps_the_old_one() {
 }
 
 #[test]
+fn an_upgrade_whose_tail_would_keep_the_changes_of_a_refusal_keeps_the_old_one() {
+    let mut rig = Rig::created(&[]);
+    rig.host(Body::Activate(next(&[("snapshot", "trap")])));
+    rig.commands(&["put a 1", "cas a 5 6"]);
+
+    let failed = outcome(rig.host(Body::Activate(next(&[("undo", "")]))));
+
+    assert!(
+        matches!(
+            failed,
+            Outcome::HostEntryFailed {
+                step: Step::Apply,
+                ..
+            }
+        ),
+        "{failed:?}"
+    );
+    assert_eq!(rig.outcomes(&["get a"]), [ok("1")]);
+}
+
+#[test]
 fn an_upgrade_without_its_plugin_pauses_and_goes_on() {
     let mut rig = Rig::created(&[]);
     let plugin = next(&[]).plugin;
