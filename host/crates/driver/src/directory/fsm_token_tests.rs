@@ -210,6 +210,19 @@ fn only_a_committed_restore_of_the_same_fsm_revives_a_token() {
 }
 
 #[test]
+fn a_backup_from_before_a_token_revives_it() {
+    let (mut rig, first) = Rig::with_kv();
+    rig.remove();
+    rig.restore(first);
+    rig.grant(OTHER, ADMIN, "kv").unwrap();
+    rig.remove();
+
+    rig.restore(first);
+
+    assert!(rig.is_valid(TOKEN) && rig.is_valid(OTHER));
+}
+
+#[test]
 fn a_token_survives_the_replacement_of_a_halted_or_lost_group() {
     let (mut rig, first) = Rig::with_kv();
     // The replacement of a halted fsm needs voters.

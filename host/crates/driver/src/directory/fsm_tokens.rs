@@ -118,7 +118,16 @@ impl DirectoryState {
     pub(super) fn end_tokens_of(&mut self, group: GroupId) {
         self.keep_tokens_of(group);
         if let Ok(name) = self.fsms.active_name(group).map(str::to_owned) {
-            self.update_valid_tokens(&name, |history| history.is_ended = true);
+            // A token also belongs to the groups that ran its fsm before it was created.
+            let histories = tokens_of(&self.access, &name)
+                .filter_map(|token| self.fsm_tokens.histories.get(&token))
+                .filter(|history| !history.is_ended);
+            let longest = histories.max_by_key(|history| history.origins.len());
+            let origins = longest.map_or_else(Vec::new, |history| history.origins.clone());
+            self.update_valid_tokens(&name, |history| {
+                history.is_ended = true;
+                history.origins.clone_from(&origins);
+            });
         }
     }
 
