@@ -50,7 +50,7 @@ def measure(name: str, run: Run) -> dict[str, list[str]]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("coracle", type=Path, help="the program")
-    parser.add_argument("plugins", type=Path, help="the folder with probe, probe-plain, lock and kv")
+    parser.add_argument("plugins", type=Path, help="the folder with probe, probe-plain, lock, queue and kv")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2, help="for each measurement that has no fixed size")
     parser.add_argument(

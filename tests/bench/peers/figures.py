@@ -14,6 +14,7 @@ from nodes import Ours, Peer, Requests
 
 IN_FLIGHT = 256
 LOCK_CLIENTS = 16
+QUEUE_WORKERS = 16
 # Bounded by the fuel and reply size limits of one command.
 TIMERS_AT_ONCE = 2000
 MIB_AT_ONCE = 8
@@ -112,6 +113,15 @@ def undone(mib: int, run: Run) -> Rounds:
             if total := cluster.ask("call", "bench", "state")["result"]["total"]:
                 raise SystemExit(f"{total} refusals were not undone")
             yield [(rate, None)]
+
+
+def queue(run: Run) -> Rounds:
+    load = in_go("jobs")("coracle")
+    with run.ours() as cluster:
+        for at in range(run.rounds):
+            # A round leaves waiting commands behind, which would take the next round's jobs.
+            cluster.add(f"jobs-{at}", "queue")
+            yield [(cluster.measure(load, QUEUE_WORKERS, f"jobs-{at}"), None)]
 
 
 def freezes(run: Run) -> Rounds:
@@ -224,6 +234,7 @@ ROWS = {
         partial(beside_etcd, in_go("handovers"), LOCK_CLIENTS, "lock"),
         [f"hand-overs/s of a lock, {LOCK_CLIENTS} clients; etcd"],
     ),
+    "queue": Row(queue, [f"jobs/s of a queue, {QUEUE_WORKERS} workers"]),
     "method": Row(method, ["commands/s of a method with one event; plain `apply`"]),
     "undone-small": Row(partial(undone, 1), ["undone refusals/s, state of 1 MiB"]),
     "undone-large": Row(partial(undone, 153), ["undone refusals/s, state of 160 MB"]),

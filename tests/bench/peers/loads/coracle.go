@@ -20,12 +20,13 @@ const (
 
 var ctx = context.Background()
 
-// machine is the fsm that the variable FSM names: of the plugin probe, or of lock for mutex.
+// machine is the fsm that the variable FSM names: of the plugin probe, of lock for mutex, or of queue for jobs.
 type machine struct{ *coracle.Fsm }
 
 func init() {
 	loads["refusals"] = refusals
 	loads["events"] = events
+	loads["jobs"] = jobs
 }
 
 func open() machine {
@@ -79,4 +80,25 @@ func events(count int, _ time.Duration) float64 {
 		next()
 	}
 	return time.Since(began).Seconds()
+}
+
+// jobs returns the rate of jobs that pass through a queue. Half as many jobs as workers exist, so workers must wait.
+func jobs(workers int, length time.Duration) float64 {
+	finished := make(chan struct{})
+	for range workers {
+		go func() {
+			for m := open(); ; finished <- struct{}{} {
+				var taken struct {
+					Ticket uint64 `json:"ticket"`
+				}
+				must(m.Command(ctx, "take", struct{}{}, &taken, coracle.Wait(patience)))
+				must(m.Command(ctx, "done", taken, nil))
+			}
+		}()
+	}
+	m := open()
+	return rate(max(1, workers/2), length, func(int64) {
+		must(m.Command(ctx, "push", map[string]string{"job": value}, nil))
+		<-finished
+	})
 }
