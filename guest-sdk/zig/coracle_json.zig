@@ -119,7 +119,10 @@ const Saver = struct {
         const T = @TypeOf(value);
         if (T == std.json.Value) return saver.writeJsonValue(value);
         switch (@typeInfo(T)) {
-            .float => if (std.math.isInf(value)) return saver.write(if (value > 0) "Infinity" else "-Infinity"),
+            .float => {
+                if (std.math.isNan(value)) return saver.write("NaN");
+                if (std.math.isInf(value)) return saver.write(if (value > 0) "Infinity" else "-Infinity");
+            },
             .optional => {
                 const some = value orelse return saver.writer.writeAll("null");
                 if (isNull(some)) try saver.refuseIfState("an optional that holds a null optional would be restored as null");

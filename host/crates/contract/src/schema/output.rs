@@ -273,7 +273,13 @@ fn is_within_bounds(shape: &Type, json: &str) -> bool {
 /// Returns whether the value is a member of the type's enum, or the type has no enum.
 fn is_listed(shape: &Type, node: Node<'_>) -> bool {
     let mut values = shape.values.iter();
-    if shape.values.is_empty() {
+    // In Go, every enum has a zero value, which an unset field holds.
+    let is_zero = match node.json() {
+        r#""""# => shape.values.iter().any(Value::is_string),
+        "0" => shape.values.iter().any(Value::is_number),
+        _ => false,
+    };
+    if shape.values.is_empty() || is_zero {
         return true;
     }
     if let Some(text) = node.text() {

@@ -25,6 +25,7 @@ fn every_spelling_of_a_declared_value_passes() {
     let (huge, deep) = ("9".repeat(400), "[".repeat(5000) + &"]".repeat(5000));
     for json in [
         "[]",
+        r#"[{"id":1,"total":"1","size":""},{"id":1,"total":"1","size":0}]"#,
         r#" [ null , { "total" : "1.5" , "id" : 1.0 } ] "#,
         r#"[{"\u0069d":1e3,"total":0,"newer":{"id":"]\"\\"}}]"#,
         r#"[{"id":1,"total":"\ud83d","rate":"NaN","size":"\u00e9"}]"#,
