@@ -1,7 +1,7 @@
 //! The options of `coracle apply --lines`, and the token that resumes an interrupted load.
 
 use clap::Args;
-use coracle_client::{InvalidSession, SessionId, SessionOptions};
+use coracle_client::{SessionId, SessionOptions};
 
 use super::super::Failure;
 
@@ -47,7 +47,7 @@ pub(super) struct ResumeToken {
 impl LoadOptions {
     /// Returns the value that `--resume` needs to continue this load.
     pub(super) fn resume_token(&self, session: SessionId) -> String {
-        let mode = if self.keep_going { "k" } else { "s" };
+        let mode = if self.keep_going { "c" } else { "t" };
         format!("{mode}{}-{session}", self.from_line)
     }
 
@@ -84,14 +84,17 @@ impl LoadOptions {
     }
 }
 
-fn parse_resume_token(name: &str) -> Result<ResumeToken, InvalidSession> {
-    let rest = name
-        .strip_prefix(['k', 's'])
-        .and_then(|rest| rest.split_once('-'));
-    let (from_line, session) = rest.ok_or(InvalidSession)?;
-    Ok(ResumeToken {
-        session: session.parse()?,
-        from_line: from_line.parse().map_err(|_| InvalidSession)?,
-        keep_going: name.starts_with('k'),
-    })
+/// Parses a token. Those of 0.4 begin with other letters, because that release numbered the lines differently.
+fn parse_resume_token(name: &str) -> Result<ResumeToken, &'static str> {
+    let parse = || {
+        let (from_line, session) = name.strip_prefix(['c', 't'])?.split_once('-')?;
+        Some(ResumeToken {
+            session: session.parse().ok()?,
+            from_line: from_line.parse().ok()?,
+            keep_going: name.starts_with('c'),
+        })
+    };
+    parse().ok_or(
+        "pass the session that the load printed, to the release of `coracle` that began the load",
+    )
 }
