@@ -1,8 +1,8 @@
 //! Gives equal timers distinct names (docs/reference/contract.md, "Timer names").
 //!
 //! The host identifies a timer by its *name*. That is the timer's call, such as `ring {"id":1}`, unless another timer
-//! had that name when it was added. The name then ends in a number, as in `ring {"id":1} #7`. No call ends like that,
-//! because its arguments are a JSON object. Names are part of the replicated semantics.
+//! had that name when it was added. The name then ends in a mark and a number. No call ends like that, because calls
+//! are UTF-8 and the mark is not. Names are part of the replicated semantics.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,11 +12,15 @@ use bytes::Bytes;
 use crate::{Effect, ON_MEMBERS, ON_START, method_of};
 
 /// Separates a call from its number.
-const NUMBER_MARK: &[u8] = b" #";
+const NUMBER_MARK: &[u8] = b" \xff";
+
+/// The length of the longest number. Only the call counts toward `timer_bytes`, so the rest of a name must be short.
+const MAX_DIGITS: usize = u64::MAX.ilog10() as usize + 1;
 
 /// Returns the call that the timer with this name makes.
 pub fn timer_call(name: &[u8]) -> &[u8] {
-    let digits = name.iter().rev().take_while(|byte| byte.is_ascii_digit());
+    let digits = name.iter().rev().take(MAX_DIGITS);
+    let digits = digits.take_while(|byte| byte.is_ascii_digit());
     let (head, number) = name.split_at(name.len() - digits.count());
     let call = head.strip_suffix(NUMBER_MARK);
     call.filter(|_| !number.is_empty()).unwrap_or(name)
@@ -39,8 +43,8 @@ pub fn names_of<V>(timers: &BTreeMap<Bytes, V>, call: &[u8]) -> Vec<Bytes> {
     all.map(|(name, _)| name.clone()).collect()
 }
 
-/// If `call` is [`ON_START`] or [`ON_MEMBERS`], makes the timers that it adds replace the equal timers that were
-/// pending before the call. The host repeats these calls after every upgrade, which would multiply a periodic timer.
+/// If `call` is [`ON_START`] or [`ON_MEMBERS`], makes the timers that it adds replace the equal timers that
+/// existed before the call. The host repeats these calls after every upgrade, which would multiply a periodic timer.
 pub fn replace_pending_at_start(call: &[u8], effects: &mut Vec<Effect>) {
     if ![ON_START, ON_MEMBERS]
         .map(str::as_bytes)
@@ -65,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_number_is_no_part_of_the_call() {
-        for call in ["tick", "tick 12", "tick #", r#"ring {"a":" #1"}"#] {
+        for call in ["tick", "tick 12", "tick #1", r#"ring {"a":1}"#] {
             assert_eq!(timer_call(call.as_bytes()), call.as_bytes());
             for number in [0, u64::MAX] {
                 assert_eq!(
@@ -78,9 +82,16 @@ mod tests {
 
     #[test]
     fn the_names_of_a_call_exclude_longer_calls() {
-        let names = ["a", "a #10", "a #2", "a #x", "a {}", "a {} #3", "ab #1"];
-        let timers = BTreeMap::from(names.map(|name| (Bytes::from(name), ())));
-        assert_eq!(names_of(&timers, b"a"), ["a", "a #10", "a #2"]);
-        assert_eq!(names_of(&timers, b"ab"), ["ab #1"]);
+        let names = [
+            Bytes::from("a"),
+            numbered(b"a", 10),
+            numbered(b"a", 2),
+            Bytes::from("a #2"),
+            numbered(b"a {}", 3),
+            numbered(b"ab", 1),
+        ];
+        let timers = BTreeMap::from(names.clone().map(|name| (name, ())));
+        assert_eq!(names_of(&timers, b"a"), names[..3]);
+        assert_eq!(names_of(&timers, b"ab"), names[5..]);
     }
 }

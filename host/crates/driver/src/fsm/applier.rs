@@ -463,6 +463,10 @@ impl Applier {
         self.totals.count(&result.verdicts);
         self.totals.fuel += fuel + self.guest.take_conversion_fuel();
         self.totals.time = time;
+        let host_state = self.replicated.host_state_mut();
+        if host_state.is_some_and(HostState::take_discarded) {
+            self.totals.discarded_at = Some(time);
+        }
         if link.is_checkpoint() {
             self.totals.failed_at_snapshot = self.totals.failed;
         }

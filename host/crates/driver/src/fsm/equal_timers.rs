@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_contract::timer_values::{self, TimerIndex, TimerKey};
 use coracle_contract::{Effect, MachineSpec, Returned, Schema, timer_names};
+use coracle_proto::Index;
 
 use super::timers::Timers;
 use super::verdict::Call;
@@ -31,25 +32,25 @@ struct EqualChanges {
 }
 
 /// The changes by one or more calls.
-#[derive(Debug, Default)]
-struct Changes {
-    by_identity: BTreeMap<Identity, EqualChanges>,
-    /// How many names with a number were given out.
-    numbered: u64,
-}
+type Changes = BTreeMap<Identity, EqualChanges>;
+
+/// The distance between the first numbers that two successive entries give to timers.
+const NUMBERS_PER_ENTRY: u64 = 1 << 24;
 
 /// Tracks equal timers through the calls of one entry, whose effects are not yet in the table.
 #[derive(Debug)]
 pub(super) struct EqualTimers<'a> {
     table: &'a Timers,
+    entry: Index,
     kept: Changes,
     last_call: Changes,
 }
 
 impl<'a> EqualTimers<'a> {
-    pub(super) fn new(table: &'a Timers) -> Self {
+    pub(super) fn new(table: &'a Timers, entry: Index) -> Self {
         Self {
             table,
+            entry,
             kept: Changes::default(),
             last_call: Changes::default(),
         }
@@ -82,10 +83,8 @@ impl<'a> EqualTimers<'a> {
 
     /// Makes the last call's timer changes visible to later calls. Not called if that call is undone.
     pub(super) fn keep(&mut self) {
-        let last_call = mem::take(&mut self.last_call);
-        self.kept.numbered += last_call.numbered;
-        for (identity, changes) in last_call.by_identity {
-            let kept = self.kept.by_identity.entry(identity).or_default();
+        for (identity, changes) in mem::take(&mut self.last_call) {
+            let kept = self.kept.entry(identity).or_default();
             match changes.has_cancelled {
                 true => *kept = changes,
                 false => kept.added.extend(changes.added),
@@ -115,7 +114,7 @@ impl<'a> EqualTimers<'a> {
                         has_cancelled: true,
                         added: is_set.then(|| command.clone()).into_iter().collect(),
                     };
-                    self.last_call.by_identity.insert(identity, changes);
+                    self.last_call.insert(identity, changes);
                 }
                 Effect::Emit { .. } | Effect::Send(_) => {}
             }
@@ -125,7 +124,7 @@ impl<'a> EqualTimers<'a> {
 
     /// Returns this entry's changes to the timers of an identity, newest first.
     fn changes(&self, identity: &Identity) -> impl Iterator<Item = &EqualChanges> {
-        let both = [&self.last_call, &self.kept].map(|changes| changes.by_identity.get(identity));
+        let both = [&self.last_call, &self.kept].map(|changes| changes.get(identity));
         both.into_iter().flatten()
     }
 
@@ -146,23 +145,30 @@ impl<'a> EqualTimers<'a> {
     }
 
     /// Records a new timer, and returns a name that no other timer has.
+    ///
+    /// The name depends on no other kind of timer. A replay with another plugin therefore gives the same timer the same
+    /// name, and so the same id, by which an operator may have retried or dropped it.
     fn add(&mut self, identity: Identity, command: &Bytes) -> Bytes {
-        let decisive = self
-            .changes(&identity)
-            .find(|changes| changes.has_cancelled || changes.added.contains(command));
-        let is_taken = match decisive {
-            Some(changes) => changes.added.contains(command),
-            None => self.table.has_name(command),
-        };
+        let added: usize = self.changes(&identity).map(|it| it.added.len()).sum();
+        let mut number = (self.entry.wrapping_mul(NUMBERS_PER_ENTRY)).wrapping_add(added as u64);
         let mut name = command.clone();
-        if is_taken {
-            // Recording the timer raises the table's total, so no later entry uses this number again.
-            let earlier = self.kept.numbered + self.last_call.numbered;
-            name = timer_names::numbered(command, self.table.total_set().wrapping_add(earlier));
-            self.last_call.numbered += 1;
+        // A numbered name can be taken if its timer was restored from another log.
+        while self.is_taken(&identity, &name) {
+            name = timer_names::numbered(command, number);
+            number = number.wrapping_add(1);
         }
-        let changes = self.last_call.by_identity.entry(identity).or_default();
+        let changes = self.last_call.entry(identity).or_default();
         changes.added.insert(name.clone());
         name
+    }
+
+    fn is_taken(&self, identity: &Identity, name: &Bytes) -> bool {
+        let decisive = self
+            .changes(identity)
+            .find(|changes| changes.has_cancelled || changes.added.contains(name));
+        match decisive {
+            Some(changes) => changes.added.contains(name),
+            None => self.table.has_name(name),
+        }
     }
 }

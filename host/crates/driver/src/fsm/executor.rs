@@ -53,7 +53,7 @@ impl<'a> EntryExecutor<'a> {
             fuel: 0,
             spent: ExecutionCost::default(),
             sends: SendTracker::new(host_state),
-            equal_timers: EqualTimers::new(host_state.timers()),
+            equal_timers: EqualTimers::new(host_state.timers(), environment.index),
         }
     }
 

@@ -42,6 +42,8 @@ pub(super) struct HostState {
     /// The links that a two-phase operation has *sealed*: sends on them must wait. Snapshots store this set in the
     /// mark.
     sealed: BTreeSet<String>,
+    /// Whether the current entry has discarded failed work, as the rules of 0.4 demand. False between entries.
+    has_discarded: bool,
 }
 
 /// A part of the host state in a snapshot. New variants go to the end.
@@ -122,6 +124,11 @@ impl HostState {
             .iter()
             .for_each(|command| self.timers.cancel(command));
         stranded.len()
+    }
+
+    /// Returns whether the entry that has just been applied discarded failed work.
+    pub(super) fn take_discarded(&mut self) -> bool {
+        std::mem::take(&mut self.has_discarded)
     }
 
     /// Cancels the host timers that an upgrade has just set, if the old plugin with the schema `before` lacks their
@@ -246,7 +253,7 @@ impl HostState {
                 Settlement::Failed(message) if version >= ClusterVersion::V0_5 => {
                     links.failed_mut().push(message);
                 }
-                Settlement::Failed(_) => {}
+                Settlement::Failed(_) => self.has_discarded = true,
             }
         }
         match entry {
@@ -399,8 +406,10 @@ impl HostState {
                     let awaited = self.record_wait(outcome);
                     // Keep the timer as dormant if it waits for queue space, or carries an answer that was not handled.
                     let stays_dormant = awaited.is_some() || (link.is_some() && !is_ok);
-                    let refusal = refusal_reason(outcome)
-                        .filter(|_| !stays_dormant && version >= ClusterVersion::V0_5);
+                    let mut refusal = refusal_reason(outcome).filter(|_| !stays_dormant);
+                    if version < ClusterVersion::V0_5 {
+                        self.has_discarded |= refusal.take().is_some();
+                    }
                     let is_kept = stays_dormant || refusal.is_some();
                     self.timers.fired(command, *due, outcome, is_kept);
                     if let Some(reason) = refusal {

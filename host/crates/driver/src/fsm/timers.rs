@@ -97,9 +97,10 @@ pub struct TimerStatus {
     pub refused: u64,
 }
 
-/// Returns the bytes that a timer counts toward the limit.
-pub(super) fn size(command: &[u8]) -> u64 {
-    TIMER_OVERHEAD + command.len() as u64
+/// Returns the bytes that a timer counts toward the limit. The number in its name is part of the overhead, so that a
+/// timer can always set itself again.
+pub(super) fn size(name: &[u8]) -> u64 {
+    TIMER_OVERHEAD + timer_names::timer_call(name).len() as u64
 }
 
 /// The name of a timer's method, as a failure shows it.
@@ -134,11 +135,6 @@ impl Timers {
 
     pub(super) fn has_name(&self, name: &[u8]) -> bool {
         self.by_command.contains_key(name)
-    }
-
-    /// Returns how many timers were ever set, which exceeds the number in every name.
-    pub(super) fn total_set(&self) -> u64 {
-        self.log.set
     }
 
     /// Creates an empty table with a snapshot's counters, into which timers are then [restored](Self::restore).

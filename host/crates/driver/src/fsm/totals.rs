@@ -62,6 +62,8 @@ pub struct Totals {
     pub fuel_of_undone: u64,
     /// The last commands of clients under this plugin and these limits.
     pub last_commands: LastCommands,
+    /// The time of the last entry that discarded failed work, which happens only before the cluster version 0.5.
+    pub discarded_at: Option<u64>,
 }
 
 /// Tracks which recent commands exceeded a limit.

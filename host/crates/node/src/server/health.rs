@@ -313,6 +313,7 @@ impl Monitor {
             || status.is_frozen()
             || status.pause.is_paused()
             || self.leads_with_failed_work(&status)
+            || self.has_discarded_work(&status)
             || self.leads_misplaced(directory, fsm)
             || !LimitFindings::among([(name, fsm)], &self.cluster, &self.fsms).is_empty()
     }

@@ -1,7 +1,10 @@
 //! Tests that an added timer leaves equal timers alone, and that setting or cancelling a timer affects all of them.
 
-use super::methods::{LATER, in_each_mode, with_methods};
+use coracle_contract::Limits;
+
+use super::methods::{LATER, in_each_mode, limited, with_methods};
 use super::rig::Rig;
+use crate::fsm::options::TIMER_OVERHEAD;
 use crate::payload::Body;
 
 fn also(command: &str) -> String {
@@ -51,4 +54,17 @@ fn a_timer_cancels_the_equal_timers_that_are_due_with_it() {
     rig.fire(2 * LATER);
     assert_eq!(rig.timers().pending, 0);
     assert_eq!(rig.call(&["get n"]), ["no"]);
+}
+
+#[test]
+fn equal_timers_take_equal_space() {
+    let limits = Limits {
+        timer_bytes: 2 * (TIMER_OVERHEAD + "note a".len() as u64),
+        ..Limits::default()
+    };
+    let mut rig = Rig::running(&limited(limits), None);
+    for _ in 0..3 {
+        rig.call(&[&also("note a")]);
+    }
+    assert_eq!(rig.timers().pending, 2);
 }

@@ -14,7 +14,7 @@ use coracle_driver::fsm::WorkerStatus;
 use coracle_proto::{GroupId, Index};
 use tokio::time::{Instant, sleep};
 
-use super::work::{COMMAND_GRACE, MOVE_GRACE, TIMER_GRACE, WorkReport};
+use super::work::{COMMAND_GRACE, DISCARD_REPORT_PERIOD, MOVE_GRACE, TIMER_GRACE, WorkReport};
 use super::{Monitor, SuspectFsms};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -108,6 +108,11 @@ impl Monitor {
             && self.cluster.leaders.is_local(status.group)
     }
 
+    pub(super) fn has_discarded_work(&self, status: &WorkerStatus) -> bool {
+        let age = |time: u64| Duration::from_nanos(self.cluster.time.now().abs_diff(time));
+        (status.totals.discarded_at).is_some_and(|time| age(time) < DISCARD_REPORT_PERIOD)
+    }
+
     fn has_overdue_timer(&self, status: &WorkerStatus) -> bool {
         let next = status.tables.as_ref().and_then(|tables| tables.timers.next);
         let now = self.cluster.time.now();
@@ -138,6 +143,11 @@ impl Monitor {
                 .collect(),
             moves: moves.map(|(group, reason)| (group.0, reason)).collect(),
             misplaced: samples.misplaced.for_at_least(MOVE_GRACE, now),
+            discarded: workers
+                .clone()
+                .filter(|status| self.has_discarded_work(status))
+                .map(|status| status.group.0)
+                .collect(),
             failed: workers
                 .filter(|status| self.leads_with_failed_work(status))
                 .map(|status| status.group.0)

@@ -23,6 +23,9 @@ pub(super) const TIMER_GRACE: Duration = Duration::from_secs(60);
 /// How long a move may make no progress.
 pub(super) const MOVE_GRACE: Duration = Duration::from_secs(120);
 
+/// How long an fsm is reported after it has discarded failed work.
+pub(super) const DISCARD_REPORT_PERIOD: Duration = Duration::from_secs(3600);
+
 /// The maximum number of findings about moves. Each distinct reason has a finding.
 const MAX_MOVE_FINDINGS: usize = 16;
 
@@ -38,6 +41,9 @@ pub(super) struct WorkReport {
     /// Unfinished moves to named nodes, which may still be copying data.
     pub(super) misplaced: BTreeSet<u64>,
     pub(super) failed: BTreeSet<u64>,
+    /// The groups that have recently discarded failed work. Nodes of 0.4 use the same name in their reports.
+    #[serde(rename = "dropped")]
+    pub(super) discarded: BTreeSet<u64>,
 }
 
 /// The names of the affected fsms in the whole cluster. Stuck commands count toward availability instead.
@@ -47,6 +53,7 @@ pub(super) struct WorkProblems<'a> {
     messages: BTreeSet<&'a str>,
     moves: BTreeMap<&'a str, &'a str>,
     failed: BTreeSet<&'a str>,
+    discarded: BTreeSet<&'a str>,
 }
 
 impl<'a> WorkProblems<'a> {
@@ -65,6 +72,9 @@ impl<'a> WorkProblems<'a> {
                 .messages
                 .extend(work.messages.iter().filter_map(name));
             problems.failed.extend(work.failed.iter().filter_map(name));
+            problems
+                .discarded
+                .extend(work.discarded.iter().filter_map(name));
             for fsm in work
                 .misplaced
                 .iter()
@@ -90,7 +100,7 @@ impl<'a> WorkProblems<'a> {
             ("timers", self.timers.len()),
             ("messages", self.messages.len()),
             ("moves", self.moves.len()),
-            ("dropped", self.failed.len()),
+            ("dropped", self.failed.union(&self.discarded).count()),
         ]
     }
 
@@ -121,6 +131,12 @@ impl<'a> WorkProblems<'a> {
             "messages or timers have not succeeded, and wait for an operator",
             "`coracle failed list FSM` shows them with their reasons. Fix the cause and run `coracle failed retry`, \
              or discard them with `coracle failed drop`",
+        );
+        add(
+            &self.discarded,
+            "failed messages or timers were discarded in the last hour, because the cluster version was 0.4",
+            "`coracle fsm show FSM` shows the reason. Repeat the work if it is still needed. An fsm keeps such work \
+             after `coracle cluster-version adopt`",
         );
         let mut by_reason = BTreeMap::<&str, BTreeSet<&str>>::new();
         for (&fsm, &reason) in &self.moves {

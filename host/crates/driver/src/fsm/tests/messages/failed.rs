@@ -2,7 +2,7 @@
 
 use coracle_contract::{Digest, Limits};
 
-use super::super::methods::{LATER, limited};
+use super::super::methods::{LATER, limited, with_methods};
 use super::super::rig::spec;
 use super::*;
 use crate::failed_work::{FailedItem, FailedWorkEntry, WorkAction, WorkCounts, WorkSelection};
@@ -84,6 +84,42 @@ fn work_is_kept_only_from_the_switch_on() {
         assert_eq!(rig.failed(), ["refused refuse", "refused a"]);
         rig.assert_repeatable();
     });
+}
+
+#[test]
+fn work_that_is_discarded_before_the_switch_is_reported() {
+    for (monotonic, is_timer) in [
+        (None, false),
+        (None, true),
+        (Some(0), false),
+        (Some(0), true),
+    ] {
+        with_link(|rig| {
+            rig.monotonic = monotonic;
+            rig.call(&["send out (a)", "at 1 refuse"]);
+            assert_eq!(rig.worker.status().totals.discarded_at, None);
+            if is_timer {
+                rig.fire(LATER);
+            } else {
+                rig.settle(&[0], MessageOutcome::Refused);
+            }
+            let discarded_at = rig.worker.status().totals.discarded_at;
+            assert_eq!(discarded_at.is_some(), monotonic.is_none());
+        });
+    }
+}
+
+#[test]
+fn the_id_of_a_timer_does_not_depend_on_other_timers() {
+    let ids = ["note a", "after 1 note a"].map(|other| {
+        let mut rig = Rig::running(&with_methods(&[]), None);
+        rig.monotonic = Some(0);
+        rig.call(&[other, "also 1 refuse", "also 1 refuse"]);
+        rig.fire(LATER);
+        Vec::from_iter(rig.failed_items().into_iter().map(|item| item.id))
+    });
+    assert!(ids[0].len() == 2 && ids[0][0] != ids[0][1]);
+    assert_eq!(ids[0], ids[1]);
 }
 
 #[test]

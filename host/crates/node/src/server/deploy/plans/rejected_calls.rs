@@ -55,7 +55,7 @@ impl Plans {
             let timers = worker.all_timers();
             let timers = timers
                 .iter()
-                .filter(|timer| includes_dormant || !timer.is_broken)
+                .filter(|timer| includes_dormant || !(timer.is_broken || timer.is_refused))
                 .map(|timer| timer.command.to_vec());
             let callbacks = worker
                 .callbacks()
