@@ -29,7 +29,8 @@ type Options struct {
 	Token     string
 	// CA is the path or the PEM content of ca.crt, the certificate of the cluster's certificate authority.
 	CA string
-	// Context is the name of a context to use instead of the selected context.
+	// Context is the name of a context to use instead of the selected context. CORACLE_ENDPOINTS must not name another
+	// cluster.
 	Context string
 	// Timeout limits a call including its retries, but not the time allowed by Wait. The default is 10 seconds.
 	Timeout time.Duration
@@ -77,6 +78,9 @@ func findSettings(given Options) (found settings, err error) {
 				url = "..." + url[at:]
 			}
 			return found, settingsError("%q is not an endpoint: expected http://HOST:PORT or https://HOST:PORT", url)
+		case given.Context != "" && strings.Join(given.Endpoints, "") == "" && !hasAddress(saved.Endpoints, url):
+			return found, settingsError("CORACLE_ENDPOINTS names %s, which is not a known address of the context %s; "+
+				"unset CORACLE_ENDPOINTS to use that context", url, saved.Context)
 		case strings.HasPrefix(url, "https:") && found.roots == nil:
 			return found, settingsError("%s cannot be trusted without the certificate of its cluster; "+
 				"set CORACLE_CA to ca.crt", url)

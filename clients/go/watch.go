@@ -38,7 +38,8 @@ type Event struct {
 	Cursor string `json:"cursor"`
 }
 
-// WatchOptions selects events. By default, a watch receives all future events.
+// WatchOptions selects events. By default, a watch receives all future events. An empty topic is an error, and so is a
+// selection that is empty although Topics or Prefixes is not nil.
 type WatchOptions struct {
 	// Topics selects the events on these topics and on those that follow them after a slash. A topic that does not end
 	// in a letter or digit, such as "key/", is a prefix.
@@ -77,6 +78,10 @@ func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error)
 	w := &Watcher{fsm: f, query: query, pause: minBackoff}
 	w.patience = cmp.Or(options.Patience, noLimit)
 	switch {
+	case slices.Contains(options.Topics, ""):
+		return nil, badCall("a topic is empty; name a topic, or omit the topics to watch all events")
+	case len(options.Topics)+len(options.Prefixes) == 0 && (options.Topics != nil || options.Prefixes != nil):
+		return nil, badCall("the selection is empty; leave Topics and Prefixes nil to watch all events")
 	case options.After != "" && options.Index != nil:
 		return nil, badCall("a watch can have only one starting point: set either After or Index")
 	case options.After != "":

@@ -5,6 +5,7 @@ import contextlib
 import importlib
 import os
 from collections.abc import Generator, Mapping, Sequence
+from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Self
 
 from . import _calls, _fsms, _starting
@@ -239,7 +240,7 @@ class AsyncFsm:
     def watch(
         self,
         *topics: str,
-        prefix: str | Sequence[str] = (),
+        prefix: str | Sequence[str] | EllipsisType = ...,
         after: str | None = None,
         index: int | None = None,
         patience: float = DEFAULT_PATIENCE,

@@ -64,6 +64,12 @@ def find(
             # The text before an @ may contain a password.
             shown = re.sub(r"(?s).*@", "...@", url, count=1)
             raise _settings_error(f"{shown!r} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT")
+        is_known = _address(url) in map(_address, saved_urls)
+        if name and not endpoints and not is_known:
+            raise _settings_error(
+                f"CORACLE_ENDPOINTS names {url}, which is not a known address of the context {name}; "
+                "unset CORACLE_ENDPOINTS to use that context"
+            )
         if url.startswith("https:") and authority is None:
             raise _settings_error(
                 f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt"
@@ -73,7 +79,7 @@ def find(
                 f"a token is never sent to {url}, because plain HTTP to another machine is not encrypted; "
                 "use https:// and the cluster's ca.crt"
             )
-        if token and not given_token and _address(url) not in map(_address, saved_urls):
+        if token and not given_token and not is_known:
             raise _settings_error(
                 f"{url} is not a known address of the context {context['name']}, so its token is not sent there; "
                 "pass a token, set CORACLE_TOKEN, or use another context"

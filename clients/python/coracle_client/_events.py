@@ -7,6 +7,7 @@ import time
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from types import EllipsisType
 from typing import Any
 
 from ._cluster import (
@@ -43,13 +44,25 @@ class Event:
     cursor: str
 
 
+def _selectors(topics: Sequence[str], prefix: str | Sequence[str] | EllipsisType) -> list[str]:
+    """Returns the query parameters of a selection. An empty one is refused, because a node would send all events."""
+    prefixes = [] if prefix is ... else [prefix] if isinstance(prefix, str) or prefix is None else list(prefix)
+    if not all(isinstance(value, str) for value in (*topics, *prefixes)):
+        raise BadCall("each topic and prefix must be a string", "bad-call")
+    if "" in topics:
+        raise BadCall("a topic is empty; name a topic, or omit the topics to watch all events", "bad-call")
+    if prefix is not ... and not prefixes and not topics:
+        raise BadCall("the selection is empty; omit `prefix` to watch all events", "bad-call")
+    return [f"topic={escaped(value)}" for value in topics] + [f"prefix={escaped(value)}" for value in prefixes]
+
+
 class Events:
     def __init__(
         self,
         cluster: Cluster,
         fsm: str,
         topics: Sequence[str],
-        prefix: str | Sequence[str],
+        prefix: str | Sequence[str] | EllipsisType,
         after: str | None,
         index: int | None,
         patience: float,
@@ -68,8 +81,7 @@ class Events:
         self._cluster = cluster
         self._fsm = fsm
         self._path = fsm_path(fsm) + "/watch?"
-        self._topics = [f"topic={escaped(value)}" for value in topics]
-        self._topics += [f"prefix={escaped(value)}" for value in ([prefix] if isinstance(prefix, str) else prefix)]
+        self._topics = _selectors(topics, prefix)
         places = ("after", after), ("index", index)
         self._from = [f"{name}={escaped(str(value))}" for name, value in places if value is not None]
         self._buffer = bytearray()

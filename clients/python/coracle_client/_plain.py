@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Mapping, Sequence
+from types import EllipsisType
 from typing import Any, Self
 
 from . import _calls, _fsms
@@ -133,7 +134,7 @@ class Fsm:
     def watch(
         self,
         *topics: str,
-        prefix: str | Sequence[str] = (),
+        prefix: str | Sequence[str] | EllipsisType = ...,
         after: str | None = None,
         index: int | None = None,
         patience: float = DEFAULT_PATIENCE,
@@ -141,7 +142,7 @@ class Fsm:
         """Watches the events on `topics` and on the topics that start with `prefix`, or all events without either.
 
         A topic also selects those that follow it after a `/`. A topic that does not end in a letter or digit, such as
-        `key/`, is a prefix.
+        `key/`, is a prefix. An empty topic is an error, and so is an empty list of prefixes without topics.
 
         The watch starts after the cursor `after`, after the log index `index`, or otherwise now.
 

@@ -7,6 +7,7 @@ import { text } from "./exchange.js";
 import { createFsm, type CreateFsmOptions, type FsmInfo, listFsms, removeFsm } from "./fsms.js";
 import { fromJson, toJson } from "./json.js";
 import { type Applied, applied, Lane } from "./lane.js";
+import { checkOptions, type OptionNames } from "./options.js";
 import { Queries } from "./queries.js";
 import { startingWatches, WATCH_IS_STARTING } from "./starting.js";
 import { Waiter } from "./waiter.js";
@@ -15,6 +16,9 @@ import { startWatch, type StartingWatch, type WatchOptions } from "./watch.js";
 /** The maximum number of fsms whose sessions are cached. A program may have one fsm per user. */
 const MAX_FSMS = 1024;
 const MAX_KEY_LENGTH = 128;
+
+const COMMAND_OPTIONS: OptionNames<CommandOptions> = { waitMs: true, idempotencyKey: true, signal: true };
+const QUERY_OPTIONS: OptionNames<QueryOptions> = { consistency: true, minIndex: true, waitMs: true, signal: true };
 
 export type Consistency = "linearizable" | "leader" | "lease" | "stale";
 
@@ -71,12 +75,12 @@ export class Client {
 
   /** Lists the fsms that the token may read, sorted by name. */
   listFsms(options: { signal?: AbortSignal } = {}): Promise<FsmInfo[]> {
-    return listFsms(this.#cluster, options.signal);
+    return listFsms(this.#cluster, options);
   }
 
   /** Removes an fsm with its state. */
   removeFsm(name: string, options: { signal?: AbortSignal } = {}): Promise<void> {
-    return removeFsm(this.#cluster, name, options.signal);
+    return removeFsm(this.#cluster, name, options);
   }
 
   /** Aborts all calls and watches in progress. */
@@ -120,6 +124,7 @@ export class Fsm {
 
   /** Calls a query, and returns the result with the log index of the state that was read. */
   async queryAt<T = unknown>(method: string, args?: object, options: QueryOptions = {}): Promise<Result<T>> {
+    checkOptions("a query", options, QUERY_OPTIONS);
     const { consistency = "linearizable", minIndex, waitMs, signal } = options;
     const query = { method, args: encodeArguments(method, args), consistency, minIndex, signal };
     const read = (deadline: number) => this.#queries.execute({ ...query, deadline });
@@ -129,6 +134,7 @@ export class Fsm {
 
   /** Sends a command to a machine without methods, exactly once. */
   async apply(command: Uint8Array | string, options: Omit<CommandOptions, "waitMs"> = {}): Promise<Uint8Array> {
+    checkOptions("apply", options, { idempotencyKey: true, signal: true });
     // Copy the bytes, because every attempt must send the same command even if the caller reuses its buffer.
     const own = typeof command === "string" ? command : new Uint8Array(command);
     return (await this.#send(own, options)).reply.slice();
@@ -144,8 +150,9 @@ export class Fsm {
     return startWatch<T>(this.#cluster, this.name, options);
   }
 
-  #call(method: string, args: object | undefined, options: CommandOptions | undefined): Promise<Applied> {
-    return this.#send(`${method} ${encodeArguments(method, args)}`, options ?? {});
+  #call(method: string, args: object | undefined, options: CommandOptions = {}): Promise<Applied> {
+    checkOptions("a command", options, COMMAND_OPTIONS);
+    return this.#send(`${method} ${encodeArguments(method, args)}`, options);
   }
 
   #send(command: Uint8Array<ArrayBuffer> | string, options: CommandOptions): Promise<Applied> {

@@ -1,6 +1,7 @@
 // Resolves the connection settings as the CLI does: options first, then environment variables, then the context.
 
 import { CoracleError } from "./errors.js";
+import { checkOptions, type OptionNames } from "./options.js";
 import { readToml } from "./toml.js";
 
 const DEFAULT_ENDPOINT = "http://127.0.0.1:7401";
@@ -16,7 +17,7 @@ export interface Options {
   token?: string;
   /** The path or contents of the cluster's ca.crt. Browsers use their own trust store instead. */
   ca?: string;
-  /** The CLI context to use instead of the selected context. */
+  /** The CLI context to use instead of the selected context. CORACLE_ENDPOINTS must not name another cluster. */
   context?: string;
   /** The timeout of a call, including retries but excluding `waitMs`. The default is 10 seconds. */
   timeoutMs?: number;
@@ -28,6 +29,16 @@ export interface Options {
   /** A custom `fetch` for all requests. It must be configured to trust the cluster's certificate. */
   fetch?: typeof fetch;
 }
+
+const OPTIONS: OptionNames<Options> = {
+  endpoints: true,
+  token: true,
+  ca: true,
+  context: true,
+  timeoutMs: true,
+  bigInts: true,
+  fetch: true,
+};
 
 export interface Settings {
   endpoints: string[];
@@ -69,6 +80,7 @@ function settingsError(message: string): CoracleError {
 }
 
 export function findSettings(options: Options): Settings {
+  checkOptions("a client", options, OPTIONS, settingsError);
   // Modules are loaded with `getBuiltinModule`, so that browser bundlers see no Node.js imports.
   const isNode = typeof globalThis.process?.getBuiltinModule === "function";
   const variable = (name: string) => (isNode ? trimmed(process.env[name]) : "");
@@ -98,6 +110,13 @@ export function findSettings(options: Options): Settings {
       const shown = JSON.stringify(url.replace(/^.*@/s, "...@"));
       throw settingsError(`${shown} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT`);
     }
+    const isKnown = context.endpoints?.map(addressOf).includes(addressOf(url));
+    if (options.context && !options.endpoints?.length && !isKnown) {
+      throw settingsError(
+        `CORACLE_ENDPOINTS names ${url}, which is not a known address of the context ${context.name}; ` +
+          "unset CORACLE_ENDPOINTS to use that context",
+      );
+    }
     if (url.startsWith("https:") && !settings.ca && !settings.fetch) {
       throw settingsError(`${url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt`);
     }
@@ -107,7 +126,7 @@ export function findSettings(options: Options): Settings {
           "use https:// and the cluster's ca.crt",
       );
     }
-    if (settings.token && !givenToken && !context.endpoints?.map(addressOf).includes(addressOf(url))) {
+    if (settings.token && !givenToken && !isKnown) {
       throw settingsError(
         `${url} is not a known address of the context ${context.name}, so its token is not sent there; ` +
           "pass a token, set CORACLE_TOKEN, or use another context",

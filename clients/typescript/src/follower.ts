@@ -50,6 +50,7 @@ export class Follower<T> {
   #attemptStart: number | undefined;
 
   constructor(cluster: Cluster, fsm: string, options: WatchOptions) {
+    checkSelection(options);
     const { topics = [], prefixes = [], after, index, patienceMs, signal } = options;
     if (after !== undefined && index !== undefined) {
       throw new BadCall("a watch accepts `after` or `index`, but not both", "bad-call");
@@ -188,6 +189,20 @@ export class Follower<T> {
   #setServed(): void {
     [this.#pause, this.#attemptStart] = [INITIAL_BACKOFF, undefined];
     this.#resetOutage();
+  }
+}
+
+/** Refuses a selection that is malformed or empty, because a node would send all events for it. */
+function checkSelection({ topics, prefixes }: WatchOptions): void {
+  const lists = [topics, prefixes].filter((list) => list !== undefined);
+  if (!lists.every((list) => Array.isArray(list) && list.every((item) => typeof item === "string"))) {
+    throw new BadCall("`topics` and `prefixes` must be arrays of strings", "bad-call");
+  }
+  if (topics?.includes("")) {
+    throw new BadCall("a topic is empty; name a topic, or omit the topics to watch all events", "bad-call");
+  }
+  if (lists.length > 0 && lists.every((list) => list.length === 0)) {
+    throw new BadCall("the selection is empty; omit `topics` and `prefixes` to watch all events", "bad-call");
   }
 }
 

@@ -4,9 +4,19 @@ import { type Cluster, fsmPath } from "./cluster.js";
 import { BadCall, CoracleError, errorOf, NotApplied, RETRY_HINT, Unknown } from "./errors.js";
 import { type Response, text } from "./exchange.js";
 import { toJson } from "./json.js";
+import { checkOptions, type OptionNames } from "./options.js";
 
 /** The default timeout for creating an fsm, in milliseconds. It is long because the nodes compile the plugin. */
 const CREATE_TIMEOUT = 300_000;
+
+const CREATE_OPTIONS: OptionNames<CreateFsmOptions> = {
+  plugin: true,
+  config: true,
+  limits: true,
+  replicas: true,
+  timeoutMs: true,
+  signal: true,
+};
 
 export interface CreateFsmOptions {
   /** The plugin's bytes, the SHA-256 digest of a plugin stored in the cluster, or a file path (Node.js only). */
@@ -38,6 +48,7 @@ function isAbsent(error: unknown): boolean {
 }
 
 export async function createFsm(cluster: Cluster, name: string, options: CreateFsmOptions): Promise<FsmInfo> {
+  checkOptions("createFsm", options, CREATE_OPTIONS);
   const { config = {}, limits = {}, replicas, timeoutMs = CREATE_TIMEOUT, signal } = options;
   const [path, deadline] = [fsmPath(name), performance.now() + timeoutMs];
   const { digest, file } = await readPlugin(options.plugin);
@@ -61,14 +72,18 @@ export async function createFsm(cluster: Cluster, name: string, options: CreateF
   return parseFsmInfos(response)[0];
 }
 
-export async function listFsms(cluster: Cluster, signal?: AbortSignal): Promise<FsmInfo[]> {
+export async function listFsms(cluster: Cluster, options: { signal?: AbortSignal }): Promise<FsmInfo[]> {
+  checkOptions("listFsms", options, { signal: true });
+  const { signal } = options;
   return parseFsmInfos(
     await cluster.sendWithRetries({ path: "/v1/fsms", deadline: cluster.deadline(), signal }),
     "fsms",
   );
 }
 
-export async function removeFsm(cluster: Cluster, name: string, signal?: AbortSignal): Promise<void> {
+export async function removeFsm(cluster: Cluster, name: string, options: { signal?: AbortSignal }): Promise<void> {
+  checkOptions("removeFsm", options, { signal: true });
+  const { signal } = options;
   try {
     const response = await cluster.sendWithRetries(
       { method: "DELETE", path: fsmPath(name), deadline: cluster.deadline(), signal },

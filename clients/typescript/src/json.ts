@@ -1,5 +1,7 @@
 // JSON encoding that preserves large integers, and converts or rejects values that would become null or `{}`.
 
+import { kindOf } from "./options.js";
+
 /** Matches numbers, and also strings so that the digits inside them are skipped. */
 const LITERAL = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
@@ -33,10 +35,17 @@ export function toJson(value: object): string {
     // A Buffer keeps the form of its own `toJSON`, which programs read back with `Buffer.from`.
     if (kind === "Uint8Array") return toBase64(item);
     if (kind === "Set" || kind === "Map") item = kind === "Set" ? [...item] : membersOf(item, path);
+    if (isOpaque(item)) throw new TypeError(`${path || "the value"} is a ${kindOf(item)}, which is not plain data`);
     if (typeof item === "object") paths.set(item, path);
     return typeof item === "bigint" ? `${(mark ??= newMark())}${this[name][FLOAT]?.toExponential() ?? item}` : item;
   });
   return mark ? json.replace(new RegExp(`"${mark}([-+.e\\d]+)"`, "g"), "$1") : json;
+}
+
+/** Returns true for an object whose contents JSON would drop, such as a promise or `URLSearchParams`. */
+function isOpaque(item: unknown): boolean {
+  if (typeof item !== "object" || item === null || ["Object", "Array"].includes(kindOf(item))) return false;
+  return Object.keys(item).length === 0 && JSON.stringify(item) === "{}";
 }
 
 function toBase64(bytes: Uint8Array): string {

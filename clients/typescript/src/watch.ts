@@ -2,6 +2,7 @@
 
 import type { Cluster } from "./cluster.js";
 import { Follower } from "./follower.js";
+import { checkOptions, type OptionNames } from "./options.js";
 import { trackStart } from "./starting.js";
 
 export interface Event<T = unknown> {
@@ -16,7 +17,8 @@ export interface Event<T = unknown> {
 export interface WatchOptions {
   /**
    * Selects the events on these topics and on those that follow them after a `/`. A topic that does not end in a letter
-   * or digit, such as `key/`, is a prefix.
+   * or digit, such as `key/`, is a prefix. To watch all events, omit `topics` and `prefixes`: an empty selection or an
+   * empty topic is an error.
    */
   topics?: readonly string[];
   /** Also selects the events whose topic starts with one of these prefixes. */
@@ -33,6 +35,15 @@ export interface WatchOptions {
   /** Ends the watch, which then throws the signal's reason. */
   signal?: AbortSignal;
 }
+
+const WATCH_OPTIONS: OptionNames<WatchOptions> = {
+  topics: true,
+  prefixes: true,
+  after: true,
+  index: true,
+  patienceMs: true,
+  signal: true,
+};
 
 /** Closes a watch that is garbage-collected, to free its resources on the node. */
 const finalizer =
@@ -51,6 +62,7 @@ async function begin(follower: Follower<unknown>): Promise<void> {
 }
 
 export function startWatch<T>(cluster: Cluster, fsm: string, options: WatchOptions): StartingWatch<T> {
+  checkOptions("a watch", options, WATCH_OPTIONS);
   const subscription: Subscription<T> = { follower: new Follower(cluster, fsm, options) };
   finalizer?.register(subscription, subscription.follower);
   // A watch with a given position misses nothing, however late it connects.

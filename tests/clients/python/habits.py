@@ -192,6 +192,12 @@ class Habits(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as silent:
             asyncio.run(ask(f"http://127.0.0.1:{silent.getsockname()[1]}"))
 
+    def test_an_empty_or_malformed_selection_is_refused(self) -> None:
+        with Client() as client:
+            for topics, prefix in ((), []), ((), ()), ((), None), ([None], ...), ([["total"]], ...):
+                with self.assertRaises(BadCall):
+                    client.fsm("probe").watch(*topics, prefix=prefix)
+
     def test_a_watch_that_is_not_awaited_has_the_events_of_later_commands(self) -> None:
         async def first_event(key: str | None) -> object:
             async with AsyncClient(timeout=PATIENCE) as watcher, AsyncClient(timeout=PATIENCE) as writer:

@@ -30,7 +30,7 @@ def waiting(step, *names):
 
 def watching(step):
     patience = {"patience": step["patience_ms"] / 1000} if "patience_ms" in step else {}
-    return some(step, "after", "index") | patience | {"prefix": step.get("prefixes", [])}
+    return some(step, "after", "index") | patience | ({"prefix": step["prefixes"]} if "prefixes" in step else {})
 
 
 def creating(step):

@@ -91,6 +91,41 @@ test("bytes are sent in base64", async () => {
   assert.deepEqual(await echoed([{ 0: 1 }, Buffer.from([1])]), [{ 0: 1 }, { type: "Buffer", data: [1] }]);
 });
 
+test("mistaken options are refused", async () => {
+  const calls: ((options: never) => unknown)[] = [
+    (options) => new Client(options),
+    (options) => client.createFsm("never", options),
+    (options) => client.listFsms(options),
+    (options) => client.removeFsm("never", options),
+    (options) => probe.command("add", { n: 0 }, options),
+    (options) => probe.commandAt("add", { n: 0 }, options),
+    (options) => probe.query("state", {}, options),
+    (options) => probe.apply("never", options),
+    (options) => probe.watch(options),
+  ];
+  for (const call of calls) {
+    for (const options of ["key", ["key"], 1, null, Promise.resolve({}), new Map()]) {
+      await assert.rejects(async () => call(options as never), /must be an object.*the valid options are \w/);
+    }
+    await assert.rejects(async () => call({ key: "a" } as never), /no option "key"; the valid options are \w/);
+  }
+});
+
+test("an empty or malformed selection is refused", () => {
+  for (const list of [[], null, "total", [undefined]] as never[]) {
+    assert.throws(() => probe.watch({ topics: list }), BadCall);
+    assert.throws(() => probe.watch({ prefixes: list }), BadCall);
+  }
+  probe.watch({ topics: [], prefixes: ["total"], index: 0 }).close();
+});
+
+test("what is not plain data is not sent as an empty object", async () => {
+  for (const data of [Promise.resolve({ n: 1 }), new URLSearchParams("n=1"), new Headers({ n: "1" })]) {
+    await assert.rejects(probe.command("add", data), { name: "BadCall", message: /not plain data/ });
+    await assert.rejects(probe.query("get", { key: data }), { name: "BadCall", message: /key is a \w+, which is not/ });
+  }
+});
+
 test("half a surrogate pair in a name or topic is a bad call", () => {
   assert.throws(() => probe.watch({ topics: ["\ud83d"] }), BadCall);
   assert.throws(() => client.fsm("\ud83d"), BadCall);

@@ -53,16 +53,20 @@ async function carryOut(step: Step): Promise<object> {
       return fsm.queryAt(step.method, step.args, { consistency: step.consistency, minIndex, waitMs });
     case "apply":
       return { value: new TextDecoder().decode(await fsm.apply(step.text, { idempotencyKey })) };
-    case "create_fsm":
-      return client!.createFsm(step.fsm, { ...step, plugin: step.file ?? step.digest });
+    case "create_fsm": {
+      const { config, limits, replicas } = step;
+      return client!.createFsm(step.fsm, { config, limits, replicas, plugin: step.file ?? step.digest });
+    }
     case "list_fsms":
       return { fsms: await client!.listFsms() };
     case "remove_fsm":
       return client!.removeFsm(step.fsm).then(() => ({}));
-    case "watch":
+    case "watch": {
+      const { topics, prefixes, after, index } = step;
       watch?.close();
-      watch = await fsm.watch({ ...step, patienceMs });
+      watch = await fsm.watch({ topics, prefixes, after, index, patienceMs });
       return {};
+    }
     case "next": {
       const [events, skip, taken] = [watch![Symbol.asyncIterator](), step.skip ?? 0, [] as object[]];
       while (taken.length < skip + step.count) {

@@ -312,20 +312,21 @@ impl Writer<'_> {
     fn watches(&self, [name, by_prefix]: [&str; 2], topic: &str, declared: &Topic) -> String {
         let (topic, data) = (quoted(topic), self.annotation(&declared.shape, false));
         let (shown, class) = (one_line(&topic), &self.class);
-        let method = |name: &str, doc: &str, selected: &str| {
+        let method = |name: &str, doc: &str, selected: &str, id: &str| {
             format!(
                 "// {name} streams the events {doc} {shown} + rest. It sets from.Topics and from.Prefixes.\n\
                  func (f *{class}) {name}(ctx context.Context, rest string, from coracle.WatchOptions) (*Watcher[{data}], error) {{\n\
                  \t{selected} = []string{{{topic} + rest}}, nil\n\
-                 \treturn watch[{data}](ctx, f.fsm, {topic}, from)\n}}\n"
+                 \treturn watch[{data}](ctx, f.fsm, {topic}, {id}, from)\n}}\n"
             )
         };
-        method(name, "on the topic", "from.Topics, from.Prefixes")
+        method(name, "on the topic", "from.Topics, from.Prefixes", "rest")
             + "\n"
             + &method(
                 by_prefix,
                 "whose topics start with",
                 "from.Prefixes, from.Topics",
+                "\"\"",
             )
     }
 }

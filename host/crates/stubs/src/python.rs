@@ -21,6 +21,9 @@ const BUILTINS: [&str; 8] = [
     "bool", "bytes", "dict", "float", "int", "list", "set", "str",
 ];
 
+/// The methods that every generated class has.
+const MEMBERS: &str = "close watch";
+
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
 /// Returns the name of the call option that gives way if a parameter has the same name. The parameter keeps its name,
@@ -106,9 +109,10 @@ pub(crate) fn write(model: &Model) -> String {
     );
     let events = writer.events(&mut file);
     let mut parts = vec![format!(
-        "# {}\n{}\n# Each topic comes before the topics that cover it.\n_TOPICS: list[str] = [{topics}]\n\
+        "# {}\n{}{}\n# Each topic comes before the topics that cover it.\n_TOPICS: list[str] = [{topics}]\n\
          _TYPES: list[Any] = _loads({})\n",
         model.origin("python"),
+        renamed_methods(model, &file),
         include_str!("python/head.txt"),
         quoted(&model.replies.json()),
     )];
@@ -129,6 +133,21 @@ pub(crate) fn write(model: &Model) -> String {
     ];
     parts.extend(helpers.map(str::to_owned));
     parts.join("\n\n")
+}
+
+/// Returns a comment line for each method that cannot keep its name. Calling `close`, for example, would only close the
+/// client.
+fn renamed_methods(model: &Model, file: &Scope<'_>) -> String {
+    let preferred_names = model.methods.iter().map(|method| snake(&method.name));
+    let names = file.inner(MEMBERS).take_all(preferred_names);
+    let methods = model.methods.iter().zip(&names);
+    let notes = methods
+        .filter(|(method, name)| method.name != **name)
+        .map(|(method, name)| {
+            let original = quoted(&method.name);
+            format!("# The method {original} is named {name} here, because its own name is not available.\n")
+        });
+    joined(notes, "")
 }
 
 impl Writer<'_> {
@@ -322,7 +341,7 @@ impl Writer<'_> {
     }
 
     fn class(&self, class: &str, style: &CallStyle, file: &Scope<'_>) -> String {
-        let mut members = file.inner("close watch");
+        let mut members = file.inner(MEMBERS);
         let methods = &self.model.methods;
         let names = members.take_all(methods.iter().map(|method| snake(&method.name)));
         let class_text = style.class.replace("$str", &self.builtin("str"));
@@ -345,15 +364,27 @@ impl Writer<'_> {
             let data = self.annotation(&declared.shape);
             let read = self.read_reply(&declared.shape, declared.check, "_data");
             let by_prefix = members.take(&format!("{name}_prefix"));
-            for (name, doc, keyword) in [
-                (name, "on the topic", ""),
-                (by_prefix, "whose topics start with", "prefix="),
+            for (name, doc, default, selection, filter) in [
+                (
+                    name,
+                    "on the topic",
+                    " | EllipsisType = ...",
+                    format!("_topic({topic}, rest)"),
+                    ", rest",
+                ),
+                (
+                    by_prefix,
+                    "whose topics start with",
+                    " = \"\"",
+                    format!("prefix={topic} + rest"),
+                    "",
+                ),
             ] {
                 parts.push(format!(
-                    "    def {name}(self, rest: {text} = \"\", *, after: {text} | None = None, \
+                    "    def {name}(self, rest: {text}{default}, *, after: {text} | None = None, \
                      index: {int} | None = None, patience: {float} = _NO_LIMIT) -> {watch}[{data}]:\n{}        \
-                     _events = self._fsm.watch({keyword}{topic} + rest, after=after, index=index, patience=patience)\n        \
-                     return {watch}(_events, {topic}, lambda _data: {read})\n",
+                     _events = self._fsm.watch({selection}, after=after, index=index, patience=patience)\n        \
+                     return {watch}(_events, {topic}, lambda _data: {read}{filter})\n",
                     docstring(&format!("Streams the events {doc} {topic} + `rest`.")),
                 ));
             }

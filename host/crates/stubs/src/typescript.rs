@@ -63,6 +63,13 @@ pub(crate) fn write(model: &Model) -> String {
         own.replace("$class", &class)
             .replace("$fsm", &quoted(&model.fsm)),
     );
+    if !model.topics.is_empty() {
+        parts.push(include_str!("typescript/topics.txt").into());
+    }
+    let has_no_params = |method: &Method| method.params.as_ref().is_some_and(Vec::is_empty);
+    if model.methods.iter().any(has_no_params) {
+        parts.push(include_str!("typescript/no_arguments.txt").into());
+    }
     let mut members = Scope::new(MEMBERS);
     let names = members.take_all(model.methods.iter().map(|method| camel(&method.name)));
     for (method, name) in model.methods.iter().zip(&names) {
@@ -80,13 +87,13 @@ pub(crate) fn write(model: &Model) -> String {
     for ((topic, declared), name) in model.topics.iter().zip(names) {
         let (topic, data) = (quoted(topic), writer.annotation(&declared.shape));
         let by_prefix = members.take(&format!("{name}Prefix"));
-        for (name, doc, [given, other]) in [
-            (name, "on the topic", ["topics", "prefixes"]),
-            (by_prefix, "whose topics start with", ["prefixes", "topics"]),
+        for (name, doc, option) in [
+            (name, "on the topic", "topics"),
+            (by_prefix, "whose topics start with", "prefixes"),
         ] {
             parts.push(format!(
-                "{}  {name}(rest = \"\", options?: _Position): _StartingWatch<Event<{data}>> {{\n    \
-                 return this.#events({{ ...options, {given}: [{topic} + rest], {other}: [] }}, {topic});\n  }}\n",
+                "{}  {name}(...given: [rest?: string, options?: _Position]): _StartingWatch<Event<{data}>> {{\n    \
+                 return this.#topicEvents({topic}, \"{option}\", given);\n  }}\n",
                 comment(&format!("Streams the events {doc} {topic} + `rest`.")),
             ));
         }
@@ -162,7 +169,7 @@ impl Writer<'_> {
     fn method(&self, method: &Method, name: &str, with_index: bool) -> String {
         let (declared, arguments) = match method.params.as_deref() {
             None => ("args: { [name: string]: unknown } = {}, ".into(), "args"),
-            Some([]) => (String::new(), "{}"),
+            Some([]) => (String::new(), "this.#noArguments(arguments[1])"),
             Some(params) => {
                 let fields = joined(params.iter().map(|param| self.field(param)), "; ");
                 let default = if params.iter().all(|param| param.optional) {

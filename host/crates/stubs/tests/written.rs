@@ -40,6 +40,13 @@ fn python_has_dataclasses_and_two_classes() {
 }
 
 #[test]
+fn python_names_the_methods_that_it_renames() {
+    let source = coracle_stubs::python("shop", &shop());
+    has(&source, &["\n# The method \"close\" is named close_ here"]);
+    assert!(!source.contains("# The method \"order\""));
+}
+
+#[test]
 fn typescript_has_interfaces_and_is_no_promise() {
     has(
         &coracle_stubs::typescript("shop", &shop()),

@@ -287,6 +287,11 @@ func main() {
 	}
 	probe := client.Fsm("probe")
 	cancelled(probe)
+	for _, empty := range []coracle.WatchOptions{{Topics: []string{}}, {Prefixes: []string{}}} {
+		if _, err := probe.Watch(context.Background(), empty); !errors.Is(err, coracle.ErrBadCall) {
+			log.Fatalf("a watch with an empty selection: %v", err)
+		}
+	}
 
 	watcher, err := probe.Watch(context.Background(), coracle.WatchOptions{})
 	check(err)

@@ -28,7 +28,7 @@ async function run(client, request) {
   const fsm = new generated[request.fsm.replace(/^./, (letter) => letter.toUpperCase())](client);
   if (verb === "result") return describe(await fsm.load(), request);
   if (verb === "event") {
-    for await (const event of fsm.watchValue("", { index })) return describe(event.data, request);
+    for await (const event of fsm.watchValuePrefix("", { index })) return describe(event.data, request);
   }
   let value = UNSENDABLE[field];
   if (verb === "argument") value = (await fsm.load())[field];

@@ -77,8 +77,10 @@ impl ClientBuilder {
     ///
     /// # Errors
     ///
-    /// Fails if the context does not exist, a file cannot be read, or an endpoint is invalid.
+    /// Fails if the context does not exist, a file cannot be read, or an endpoint is invalid. Also fails if `name` is
+    /// given and `CORACLE_ENDPOINTS` has an address outside that context's cluster.
     pub fn from_context(name: Option<&str>) -> Result<Self, ClientError> {
+        let is_named = name.is_some();
         let name = name
             .map(str::to_owned)
             .or_else(|| variable("CORACLE_CONTEXT"));
@@ -88,14 +90,26 @@ impl ClientBuilder {
             None if context.endpoints.is_empty() => DEFAULT_ENDPOINT.to_owned(),
             None => context.endpoints.join(","),
         };
-        let endpoints: Result<_, InvalidEndpoint> =
+        let endpoints: Result<Vec<Endpoint>, InvalidEndpoint> =
             urls.split(',').map(|url| url.trim().parse()).collect();
-        let mut builder =
-            Client::builder(endpoints.map_err(|error| config_error(error.to_string()))?);
+        let endpoints = endpoints.map_err(|error| config_error(error.to_string()))?;
+        let known: Vec<Endpoint> =
+            Vec::from_iter(context.endpoints.iter().flat_map(|url| url.trim().parse()));
+        let foreign = endpoints
+            .iter()
+            .find(|endpoint| !known.iter().any(|own| own.has_same_address(endpoint)));
+        if is_named && let Some(endpoint) = foreign {
+            return Err(config_error(format!(
+                "CORACLE_ENDPOINTS names {endpoint}, which is not a known address of the context {}: unset \
+                 CORACLE_ENDPOINTS to use that context",
+                context.name
+            )));
+        }
+        let mut builder = Client::builder(endpoints);
         let token = variable("CORACLE_TOKEN");
-        builder.token_source = token.is_none().then(|| TokenSource {
+        builder.token_source = token.is_none().then_some(TokenSource {
             context: context.name,
-            endpoints: Vec::from_iter(context.endpoints.iter().flat_map(|url| url.trim().parse())),
+            endpoints: known,
         });
         let token = token.or(context.token);
         builder.token = token.map(|token| Token(trimmed(&token).to_owned()));

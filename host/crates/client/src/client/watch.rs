@@ -90,7 +90,7 @@ impl Fsm {
     ///
     /// # Errors
     ///
-    /// As for [`Watch::next`]. Also fails if no node responds before the timeout.
+    /// As for [`Watch::next`]. Also fails if a topic is an empty string, or no node responds before the timeout.
     pub async fn watch(&self, topics: &[&str], from: WatchFrom) -> Result<Watch, ClientError> {
         self.watch_with_prefixes(topics, &[], from).await
     }
@@ -106,6 +106,11 @@ impl Fsm {
         prefixes: &[&str],
         from: WatchFrom,
     ) -> Result<Watch, ClientError> {
+        if topics.contains(&"") {
+            return Err(ClientError::Request(
+                "a topic is empty: name a topic, or omit the topics to watch all events".into(),
+            ));
+        }
         let topics = topics
             .iter()
             .map(|topic| format!("topic={}", percent_encode(topic)));
