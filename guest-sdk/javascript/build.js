@@ -92,6 +92,8 @@ async function bundle(hasMethods, source, hasTables = false) {
   const { outputFiles } = await build({
     stdin: { contents: hasMethods ? entryWithMethods(docsOf(source), hasTables) : ENTRY, resolveDir: "." },
     bundle: true,
+    // esbuild's default is "development", in which packages run slow checks and code may take test shortcuts.
+    define: { "process.env.NODE_ENV": '"production"' },
     format: "esm",
     logLevel: hasTables ? "error" : "warning",
     outfile: "machine.js",

@@ -49,7 +49,7 @@
 export interface Method {
   /** Its arguments, such as `{ job: String, "tries?": Integer }`, or a schema of an object. None if it is left out. */
   takes?: object;
-  /** Tells clients the type of its result; nothing checks it. An object in a top-level `const Job` gets that name. */
+  /** The type of its result, which the node checks. An object in a top-level `const Job` gets that name. */
   gives?: unknown;
   /** For people. The default is the method's doc comment in the main file. */
   doc?: string;

@@ -12,7 +12,8 @@ from types import SimpleNamespace
 from random import getrandbits
 
 random.seed(1)
-sys.modules["wit_world"] = sys.modules["wit_world.imports"] = SimpleNamespace(environment=object(), log=None)
+imports = SimpleNamespace(environment=object(), log=None, version5=None)
+sys.modules["wit_world"] = sys.modules["wit_world.imports"] = imports
 import coracle
 
 print(getrandbits(64))

@@ -37,8 +37,6 @@ def request(value, flags=0, version=1, key=KEY, name=b"users"):
 
 class PluginTest(unittest.TestCase):
     def start(self, machine):
-        # The search for timers would parse all tests again for each plugin.
-        self.enterContext(patch("coracle.signatures.timer_targets", list))
         self.enterContext(patch.object(host, "store", Harness(machine)._store))
         return test_methods.Host(self, definitions[machine].plugin)
 

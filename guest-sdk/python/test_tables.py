@@ -52,9 +52,7 @@ class Runner:
 def machine_of(options: Any = None, **fields: tuple[Any, Any]) -> Any:
     members = {name: first for name, (_, first) in fields.items()}
     members |= {"__module__": __name__, "__annotations__": {name: kind for name, (kind, _) in fields.items()}}
-    # The search for timers would parse all tests again for each machine.
-    with patch("coracle.signatures.timer_targets", list):
-        return examined(machine(**options or {})(type("Made", (Runner,), members))).cls
+    return examined(machine(**options or {})(type("Made", (Runner,), members))).cls
 
 
 def run(harness: Harness[Any], step: Callable[[Any], Any], method: str = "change") -> Any:

@@ -182,6 +182,14 @@ class Values(unittest.TestCase):
         with self.assertRaisesRegex(Trap, "looks like nanoseconds"):
             self.act(lambda books: at(time.time_ns(), books.remind, 5))
 
+    def test_at_rejects_a_duration(self) -> None:
+        with self.assertRaisesRegex(Trap, "not a timedelta: use `after`"):
+            self.act(lambda books: at(timedelta(hours=1), books.remind, 5))
+
+    def test_after_rejects_a_time(self) -> None:
+        with self.assertRaisesRegex(Trap, "not a datetime: use `at`"):
+            self.act(lambda books: after(datetime.now(UTC), books.remind, 5))
+
 
 class ConvertedFieldsInIndexes(unittest.TestCase):
     CASES = ("paid", 1, True), ("count", Decimal(5), 5), ("count", 10 / 2, 5)

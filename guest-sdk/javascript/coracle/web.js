@@ -5,11 +5,13 @@ import { installDate } from "./web/date-class.js";
 import { INTL } from "./web/intl.js";
 import { LOCALE_METHODS } from "./web/locale.js";
 import { URLSearchParams } from "./web/search.js";
+import { installSort } from "./web/sort.js";
 import { TextDecoder, TextEncoder } from "./web/text.js";
 import { URL } from "./web/url.js";
 
 Object.assign(globalThis, { Intl: INTL, structuredClone, TextDecoder, TextEncoder, URL, URLSearchParams });
 installDate();
+installSort();
 
 for (const [prototype, methods] of LOCALE_METHODS) {
   for (const [name, value] of Object.entries(methods)) {

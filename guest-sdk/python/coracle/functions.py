@@ -3,6 +3,7 @@
 import ast
 import tokenize
 from collections.abc import Iterator
+from functools import cache
 from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -34,6 +35,14 @@ def learn(module: ModuleType) -> None:
         source = file.read()
     if "lambda" not in source and "defaultdict" not in source:
         return
+    for name, code in functions_in(source, path):
+        name = f"{module.__name__}:{name}"
+        names[module.__name__, code], codes[name] = name, (code, module)
+
+
+@cache
+def functions_in(source: str, path: str) -> tuple[tuple[str, CodeType], ...]:
+    """Returns the names and code of the functions to register. A test suite asks again for each machine."""
     tree = ast.parse(source)
     found = [*nested(compile(tree, path, "exec", dont_inherit=True))]
     # A code object is located only by its first line, so compile again with each lambda on a separate line.
@@ -43,6 +52,7 @@ def learn(module: ModuleType) -> None:
         node.lineno, node.end_lineno = line, line + 1
     twins = [*nested(compile(tree, path, "exec", dont_inherit=True))]
     qualified = [code.co_qualname for code in found]
+    named = []
     for code, twin in zip(found, twins if len(twins) == len(found) else []):
         if code.co_name == "<lambda>":
             name = texts[twin.co_firstlineno]
@@ -50,8 +60,8 @@ def learn(module: ModuleType) -> None:
             name = code.co_qualname
         else:
             continue
-        name = f"{module.__name__}:{name}" + "".join(f" with {variable}" for variable in code.co_freevars)
-        names[module.__name__, code], codes[name] = name, (code, module)
+        named.append((name + "".join(f" with {variable}" for variable in code.co_freevars), code))
+    return tuple(named)
 
 
 def made(name: str) -> Any:

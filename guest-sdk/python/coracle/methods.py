@@ -82,6 +82,8 @@ def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.arg
 
     To reschedule a timer, `cancel` it first.
     """
+    if isinstance(delay, datetime):
+        raise TypeError("`after` takes seconds or a timedelta, not a datetime: use `at`")
     if running.effects is None:
         return outside_of_commands("after")
     time = host.environment.time() + nanoseconds(delay)
@@ -90,6 +92,8 @@ def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.arg
 
 def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
     """Adds a timer as `after` does, but for an absolute time: a `datetime`, or seconds since the Unix epoch."""
+    if isinstance(time, timedelta):
+        raise TypeError("`at` takes a datetime or seconds since the Unix epoch, not a timedelta: use `after`")
     if running.effects is None:
         return outside_of_commands("at")
     since = time.astimezone(UTC) - EPOCH if isinstance(time, datetime) else time

@@ -268,12 +268,18 @@ def timer_targets() -> Iterator[str]:
         if not path.endswith(".py"):
             continue
         with tokenize.open(path) as file:
-            calls = [node for node in ast.walk(ast.parse(file.read())) if isinstance(node, ast.Call)]
-        for call in calls:
+            yield from timer_targets_in(file.read())
+
+
+@cache
+def timer_targets_in(source: str) -> tuple[str, ...]:
+    """Parses each source once, because a test suite may define hundreds of machines."""
+    targets = []
+    for call in ast.walk(ast.parse(source)):
+        if isinstance(call, ast.Call):
             place = NAMING.get(ast.unparse(call.func).removeprefix("coracle."), len(call.args))
-            for target in call.args[place : place + 1]:
-                if isinstance(target, ast.Attribute):
-                    yield target.attr
+            targets += [target.attr for target in call.args[place : place + 1] if isinstance(target, ast.Attribute)]
+    return tuple(targets)
 
 
 class Methods:

@@ -131,6 +131,10 @@ export const LANGUAGE = {
     }
   },
 
+  environment(check) {
+    check("NODE_ENV", () => process.env.NODE_ENV);
+  },
+
   collections(check) {
     const mixed = [3, "10", undefined, 2n, null, "b", -1, "B", 1e21];
     check("sort", () => [mixed.toSorted(), [...Array(50).keys()].sort((a, b) => (a % 3) - (b % 3))]);

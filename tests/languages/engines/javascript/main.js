@@ -3,8 +3,9 @@
 import Chance from "chance";
 import { LANGUAGE } from "./language.js";
 import { PACKAGES } from "./packages.js";
+import { SORTING } from "./sorting.js";
 
-export const GROUPS = { ...LANGUAGE, ...PACKAGES };
+export const GROUPS = { ...LANGUAGE, ...PACKAGES, ...SORTING };
 
 const chance = new Chance();
 const started = new Date();

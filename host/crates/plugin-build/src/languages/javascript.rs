@@ -151,6 +151,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/web/hosts.js" = "javascript/coracle/web/hosts.js"
         "coracle/web/locale.js" = "javascript/coracle/web/locale.js"
         "coracle/web/search.js" = "javascript/coracle/web/search.js"
+        "coracle/web/sort.js" = "javascript/coracle/web/sort.js"
         "coracle/web/text.js" = "javascript/coracle/web/text.js"
         "coracle/web/url.js" = "javascript/coracle/web/url.js"
     ),
