@@ -4,11 +4,31 @@ import shutil
 import subprocess
 import sys
 import unittest
+from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from coracle import Answer, Refused, after, command, emit, machine, send, timer
+from coracle import Answer, Refused, after, cancel, command, emit, machine, send, timer
 from coracle.testing import Harness, Network, Trap, answer, upgraded
+
+
+@machine
+class Alarm:
+    @command
+    def stop(self) -> None:
+        cancel(self.ring, 1, "late", 30, timedelta(minutes=1), None)
+
+    @timer
+    def ring(
+        self, n: int, why: str = "late", volume: float = 30.0, pause: timedelta | None = timedelta(0, 60), to=None
+    ) -> None:
+        pass
+
+    def on_start(self) -> None:
+        after(10, self.ring, 1)
+        after(11, self.ring, 1)
+        cancel(self.ring, 2)
+        after(12, self.ring, 2)
 
 
 @machine
@@ -119,6 +139,16 @@ class Upgrades(unittest.TestCase):
         with self.assertRaisesRegex(Trap, "on_start"):
             gate.advance(0)
         gate.advance(0)
+
+    def test_on_start_keeps_equal_timers_unless_it_cancels_them(self) -> None:
+        alarm = Harness(Alarm, now=100)
+        alarm.advance(5)
+        self.assertEqual([each.due for each in upgraded(alarm, Alarm).timers], [110, 111, 117])
+
+    def test_an_omitted_argument_equals_its_default(self) -> None:
+        alarm = Harness(Alarm)
+        alarm.stop()
+        self.assertEqual([each.arguments for each in alarm.timers], [{"n": 2}])
 
     def test_objects_get_the_classes_of_the_new_version(self):
         with TemporaryDirectory() as folder:

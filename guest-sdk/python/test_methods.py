@@ -270,7 +270,8 @@ class Calls(unittest.TestCase):
         methods = {method["name"]: method for method in self.host.schema["methods"]}
         integer, string = {"type": "integer"}, {"type": "string"}
         add = {"name": "add", "kind": "command", "doc": "Adds.", "result": integer}
-        self.assertEqual(methods["add"], add | {"params": [{"name": "n", "type": integer, "optional": True}]})
+        params = [{"name": "n", "type": integer, "optional": True, "default": 1}]
+        self.assertEqual(methods["add"], add | {"params": params})
         self.assertEqual([name for name in methods if methods[name]["kind"] == "timer"], ["ring", "on_members"])
         self.assertEqual(methods["who"]["result"]["prefixItems"][0], {"anyOf": [string, {"type": "null"}]})
         properties = {"name": string, "below": {"type": "array", "items": {}}}

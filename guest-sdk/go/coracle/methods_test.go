@@ -221,9 +221,9 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 	}
 	same(t, string(schema.Methods[0]["doc"]), `"Moors."`)
 	same(t, string(schema.Methods[0]["params"]), `[{"name":"boat_id","type":{"type":"string"}},`+
-		`{"name":"nights","optional":true,"type":{"type":"integer"}},`+
-		`{"name":"Flag","optional":true,"type":{"type":"string"}},`+
-		`{"name":"berth","optional":true,"type":{"anyOf":[{"properties":{`+
+		`{"default":2,"name":"nights","optional":true,"type":{"type":"integer"}},`+
+		`{"default":"none","name":"Flag","optional":true,"type":{"type":"string"}},`+
+		`{"default":null,"name":"berth","optional":true,"type":{"anyOf":[{"properties":{`+
 		`"row":{"maximum":255,"minimum":0,"type":"integer"},`+
 		`"note":{"anyOf":[{"type":"string"},{"type":"null"}]},"next":{"items":{},"type":"array"}},`+
 		`"required":["row"],"title":"berth","type":"object"},{"type":"null"}]}}]`)

@@ -149,7 +149,7 @@ func (i *instance) Spell(method string, given any) string {
 func (i *instance) TimerKey(command string) string {
 	name, text, _ := strings.Cut(command, " ")
 	m := i.served.byName[name]
-	if m == nil || m.arguments == nil || m.arguments.trial == nil || m.arguments.called.plan.open {
+	if m == nil || m.arguments == nil || m.arguments.called.plan.open {
 		return command
 	}
 	a := m.arguments
@@ -157,9 +157,11 @@ func (i *instance) TimerKey(command string) string {
 		return command
 	}
 	a.given.value.Set(a.called.value)
-	// Reading fills in omitted arguments, which a node does not do.
+	// Reading fills in all omitted arguments, but a node knows only the declared defaults.
 	given := *a
-	given.sorted = slices.DeleteFunc(slices.Clone(a.sorted), func(p *parameter) bool { return !p.isSeen })
+	given.sorted = slices.DeleteFunc(slices.Clone(a.sorted), func(p *parameter) bool {
+		return !p.isSeen && p.defaultJSON == nil
+	})
 	return name + " " + string(given.appendGivenFor(forTimerKey, nil))
 }
 

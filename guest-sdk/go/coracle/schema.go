@@ -52,11 +52,40 @@ func (m *Method) describe() record {
 			if p.isOptional() {
 				param["optional"] = true
 			}
+			// The host uses defaults only to compare timers, which cannot call a query.
+			if m.kind != queryMethod {
+				if value := p.declaredDefault(); value != nil {
+					param["default"] = value
+				}
+			}
 			params = append(params, param)
 		}
 	}
 	described["params"] = params
 	return described
+}
+
+// declaredDefault returns the value of an omitted argument as a timer would spell it, or nil if that is unknown.
+func (p *parameter) declaredDefault() json.RawMessage {
+	at := p.plan.allocate()
+	switch {
+	case !p.isOptional():
+		return nil
+	case p.defaultJSON != nil:
+		if readCommand(p.plan, at, p.defaultJSON) != nil {
+			return nil
+		}
+	case p.plan.kind == kindPointer:
+		return json.RawMessage("null")
+	case !p.isPlain():
+		// The encoder of the author's type might not accept a zero value.
+		return nil
+	}
+	value := appendFor(forTimer, nil, p.plan, at)
+	if p.quoted {
+		return quoteFrom(value, 0)
+	}
+	return value
 }
 
 // describeOpenArguments returns the types of the known arguments, which the host compares in an upgrade.

@@ -3,6 +3,7 @@
 import { ANSWER_TYPE } from "./answered.js";
 import { Misfit, isPlain } from "./bare.js";
 import { argumentsReader } from "./commands.js";
+import { literalDefaults } from "./defaults.js";
 import { described } from "./described.js";
 import { checkTopic } from "./endings.js";
 import { primitivesTest } from "./generated.js";
@@ -20,7 +21,8 @@ import { Integer, typeOf } from "./types.js";
  * @property {"command" | "query" | "timer"} kind
  * @property {(args: unknown) => unknown} code
  * @property {(text: string) => unknown} read Parses the arguments, or throws a Misfit.
- * @property {{ name: string, type: Described, optional?: true }[]} [params] Undefined if the host cannot check them.
+ * @property {{ name: string, type: Described, optional?: true, default?: unknown }[]} [params] Undefined if the host
+ *   cannot check them.
  * @property {Described} [openParams] The type of the arguments if `params` is undefined. Upgrades compare this type.
  * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback]
  *   Validates the arguments other than `answer`, for a timer method that receives answers.
@@ -133,9 +135,12 @@ function methodOf(Machine, name, kind, { takes, gives, doc }, where, classes) {
   const input = described(type, "input", classes);
   const { properties, required = [], additionalProperties } = input;
   const isClosed = properties && !additionalProperties && !isOpen;
+  // The host uses defaults only to compare timers, which cannot call a query.
+  const defaults = isClosed && kind !== "query" ? literalDefaults(code, type, classes) : undefined;
   const params = Object.entries(properties ?? {}).map(([name, type]) => {
     if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is not a valid parameter name: ${EXPECTED_NAME}`);
-    return { name, type, optional: required.includes(name) ? undefined : /** @type {const} */ (true) };
+    if (required.includes(name)) return { name, type };
+    return { name, type, optional: /** @type {const} */ (true), default: defaults?.get(name) };
   });
   const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));
   const read = withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type);

@@ -282,16 +282,17 @@ export class Harness {
         if ("send" in effect && this.#outbox.fullLinks.has(effect.send.link)) throw new QueueFull(effect.send.link);
       }
       /** @param {string} command */
-      const cancel = (command) => this.#timers.cancelEqual(command, this.#definition.method(partsOf(command)[0]));
-      // A node repeats these methods after every upgrade, so their timers replace the equal pending timers.
-      if (name === "on_start" || name === "on_members") {
-        for (const effect of effects) if ("command" in effect) cancel(effect.command);
-      }
+      const methodOf = (command) => this.#definition.method(partsOf(command)[0]);
+      // A node repeats these methods after every upgrade, so they add no timer if an equal timer already exists.
+      const existing = new Set(name === "on_start" || name === "on_members" ? this.#timers.all() : []);
+      /** @param {string} command */
+      const exists = (command) =>
+        existing.size > 0 && this.#timers.equalTo(command, methodOf(command)).some((each) => existing.has(each));
       for (const effect of effects) {
         if ("topic" in effect) this.#events.push({ topic: effect.topic, data: parseExact(effect.json) });
         else if ("send" in effect) this.#outbox.queue.push({ ...effect.send, number: ++this.#outbox.count });
-        else if (effect.due === undefined) cancel(effect.command);
-        else this.#timers.add(effect.command, effect.due, this.#time, timer);
+        else if (effect.due === undefined) this.#timers.cancelEqual(effect.command, methodOf(effect.command));
+        else if (!exists(effect.command)) this.#timers.add(effect.command, effect.due, this.#time, timer);
       }
       isKept = true;
       return result;

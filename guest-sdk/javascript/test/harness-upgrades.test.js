@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Answer, Integer, Table, after, emit, send } from "../coracle.js";
+import { Answer, Integer, Table, after, cancel, emit, send } from "../coracle.js";
 import { Harness, Network, Trap, answer } from "../coracle/testing.js";
 
 class Gate {
@@ -65,6 +65,38 @@ test("advance reports a bug in onStart once", () => {
   const gate = new Harness(BrokenGate, { from: new Harness(Gate) });
   assert.throws(() => gate.advance(0), /on_start has a bug/);
   gate.advance(0);
+});
+
+class Alarm {
+  static commands = { stop: {} };
+  static timers = { ring: { takes: { n: Integer, "why?": String } } };
+  stop() {
+    cancel("ring", { n: 1, why: "late" });
+  }
+  ring({ n, why = "late" }) {
+    emit(why, n);
+  }
+  onStart() {
+    after(10, "ring", { n: 1 });
+    after(11, "ring", { n: 1 });
+    cancel("ring", { n: 2 });
+    after(12, "ring", { n: 2 });
+  }
+}
+
+test("onStart keeps equal timers unless it cancels them", () => {
+  const from = new Harness(Alarm);
+  from.advance(5);
+  const alarm = new Harness(Alarm, { from });
+  alarm.advance(7);
+  assert.deepEqual(alarm.takeEvents().map((event) => event.data), [1, 1]);
+  assert.equal(alarm.timers.length, 1);
+});
+
+test("an omitted argument equals its default", () => {
+  const alarm = new Harness(Alarm);
+  alarm.stop();
+  assert.equal(alarm.timers.length, 1);
 });
 
 test("an upgrade keeps fractions of a millisecond", () => {

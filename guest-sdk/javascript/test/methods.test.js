@@ -149,6 +149,29 @@ test("the schema has the known arguments of a method that accepts others too", (
   assert.deepEqual(open_params.properties, { digest: { type: "string", format: "byte" } });
 });
 
+test("the schema has the literal defaults", () => {
+  class Note {
+    static fieldTypes = { text: String };
+    text = "none";
+  }
+  const takes = Object.fromEntries([..."abcdefg"].map((name) => [`${name}?`, Object]));
+  class Desk {
+    static commands = { put: { takes }, write: { takes: Note } };
+    static queries = { look: { takes } };
+    put({ a = "x, g = 1", b: renamed = -1_000, c = null, d = Math.PI, e = 'y', f = 1 + 2, g }) {
+      return [a, renamed, c, d, e, f, g];
+    }
+    write() {}
+    look({ a = 1 }) {
+      return a;
+    }
+  }
+  const defaults = hosted(Desk).schema.methods.map(({ params }) =>
+    params.filter((param) => "default" in param).map((param) => [param.name, param.default]),
+  );
+  assert.deepEqual(defaults, [[["a", "x, g = 1"], ["b", -1000], ["c", null], ["e", "y"]], [["text", "none"]], []]);
+});
+
 test("the schema has the declared types, and calls are held to them", () => {
   class Node {
     static fieldTypes = { "next?": Node };

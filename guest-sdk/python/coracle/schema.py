@@ -2,11 +2,14 @@
 
 import inspect
 import re
-from enum import Flag
+from enum import Enum, Flag
+from math import isfinite
 from types import NoneType
 from typing import Any
 
+from . import layouts
 from .base import NUMBERS, Form
+from .catalog import catalog
 from .classes import Converted, Derived, Member
 from .layouts import has_fields
 from .mappings import Mapping
@@ -14,7 +17,7 @@ from .messages import bare, dumps
 from .records import Fields, Keyed, Named
 from .scalars import BOOL, FLOAT, INT, NONE, STR, Choice, Scalar, Spelled
 from .sequences import Items, Row, Sets
-from .signatures import Method, Methods
+from .signatures import QUERY, Method, Methods
 from .text import SURROGATE
 from .unions import Union
 
@@ -36,6 +39,8 @@ MAX_BYTES = 256 << 10
 MAX_DEPTH = 48
 # Limits on the number of nodes in one type, which are tried in order until the schema is small enough.
 PARTS = 16384, 4096, 1024, 256, 64, 16, 1
+# Longer defaults are not declared, so that they leave room for the types.
+MAX_DEFAULT_LENGTH = 1024
 # The command with which the host requests the conversion of a row.
 CONVERT = b"coracle_convert"
 
@@ -69,10 +74,41 @@ def described(methods: Methods, parts: int) -> Json:
 
 
 def parameters_of(method: Method, types: "Types") -> list[Json]:
+    defaults = defaults_of(method)
     return [
-        {"name": name, "type": types.of(form)} | ({} if name in method.required else {"optional": True})
+        {"name": name, "type": types.of(form)}
+        | ({} if name in method.required else {"optional": True})
+        | ({"default": defaults[name]} if name in defaults else {})
         for name, form in method.parameters.items()
     ]
+
+
+def defaults_of(method: Method) -> Json:
+    """Returns the constant defaults as JSON values. The host uses them to compare timers, which cannot call a query."""
+    if method.kind == QUERY:
+        return {}
+    declared = layouts.parameters_of(inspect.unwrap(method.function))
+    defaults = {
+        name: bare(declared[name].default)
+        for name, form in method.parameters.items()
+        if name not in method.required and is_constant(declared[name].default, form)
+    }
+    return {
+        name: json for name, json in defaults.items() if is_comparable(json) and len(dumps(json)) <= MAX_DEFAULT_LENGTH
+    }
+
+
+def is_constant(value: object, form: Form) -> bool:
+    """True if a value is immutable, and encoding it runs none of the author's code."""
+    if type(value) is float:
+        return isfinite(value)
+    if type(value) is tuple or type(value) is frozenset:
+        return all(is_constant(item, catalog.any) for item in value)
+    if isinstance(form, Union) and any(is_constant(value, option) for option in form.options):
+        return True
+    if isinstance(form, Member) and isinstance(value, Enum):
+        return type(value) is form.cls and is_constant(value.value, catalog.any)
+    return type(value) in WORDS_OF_VALUES or isinstance(form, Spelled) and type(value) in form.classes
 
 
 class Types:

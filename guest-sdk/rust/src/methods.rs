@@ -25,6 +25,8 @@ pub use call::{Call, Failure, Infallible, Returns, Typed, Untyped, wire_name};
 pub use context::{Context, Delay};
 pub(crate) use dispatch::{apply_frame, query};
 pub use refusal::{Refusal, Wait};
+#[cfg(not(target_family = "wasm"))]
+pub(crate) use schema::default_of;
 pub use schema::schema;
 pub use serde_json::Value as Shape;
 pub use shape::{ordered_shape, shape};
@@ -96,6 +98,8 @@ pub struct Parameter {
     pub shape: fn() -> Shape,
     /// Returns whether the argument may be omitted.
     pub is_optional: fn() -> bool,
+    /// The source text of the parameter's default, or an empty string.
+    pub default_source: &'static str,
 }
 
 /// A method of the machine `M`.

@@ -378,9 +378,10 @@ impl<M: Machine> Harness<M> {
         // End the transaction. After a rollback, none of the command's changes are left to commit.
         self.store.keep();
         let mut outcome = outcome?;
-        let replaced = outcome.replaced_timers(command);
-        for effect in replaced.into_iter().chain(outcome.effects.drain(..)) {
-            for equal in equal_timers(&(M::EXPORTS.signatures)(), &effect, self.timers.commands()) {
+        let signatures = (M::EXPORTS.signatures)();
+        outcome.skip_existing_timers(command, &signatures, self.timers.commands());
+        for effect in outcome.effects.drain(..) {
+            for equal in equal_timers(&signatures, &effect, self.timers.commands()) {
                 self.timers.cancel(&equal);
             }
             match effect {

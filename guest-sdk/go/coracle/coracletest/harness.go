@@ -290,10 +290,10 @@ func (h *Harness) runGuarded(call string, run func()) (trap error) {
 // applyEffects records events, timers and messages. See docs/reference/contract.md for their encoding.
 func (h *Harness) applyEffects(method string, effects []byte, by *pendingTimer) {
 	const emit, send, add = 0, 3, 4
-	// A node repeats these methods after every upgrade, so their timers replace the equal pending timers.
-	var replaceable timers
+	// A node repeats these methods after every upgrade, so they add no timer if an equal timer already exists.
+	var existing timers
 	if method == "on_start" || method == "on_members" {
-		replaceable = slices.Clone(h.timers)
+		existing = slices.Clone(h.timers)
 	}
 	take := func(length uint32) (taken []byte) {
 		taken, effects = effects[:length], effects[length:]
@@ -306,9 +306,9 @@ func (h *Harness) applyEffects(method string, effects []byte, by *pendingTimer) 
 			h.events = append(h.events, Event{text(), text()})
 		case add:
 			due := int64(binary.LittleEndian.Uint64(take(8)))
-			command := text()
-			h.timers.cancelPending(command, h.machine, replaceable)
-			h.timers.add(command, due, h.world.Time, by)
+			if command := text(); !slices.ContainsFunc(existing, equalTo(command, h.machine)) {
+				h.timers.add(command, due, h.world.Time, by)
+			}
 		case send:
 			h.sends++
 			message := queuedMessage{number: h.sends, link: text(), command: text()}
@@ -317,7 +317,8 @@ func (h *Harness) applyEffects(method string, effects []byte, by *pendingTimer) 
 			}
 			h.outbox = append(h.outbox, message)
 		default:
-			h.timers.cancelEqual(text(), h.machine)
+			isEqual := equalTo(text(), h.machine)
+			h.timers, existing = slices.DeleteFunc(h.timers, isEqual), slices.DeleteFunc(existing, isEqual)
 		}
 	}
 }

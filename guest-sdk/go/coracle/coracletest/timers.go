@@ -7,6 +7,7 @@ import (
 	"machine/coracle/internal/native"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -65,24 +66,20 @@ func (all *timers) insert(timer *pendingTimer) {
 	*all = slices.Insert(*all, at, timer)
 }
 
-// cancelPending is like cancelEqual, but removes only the timers that are among pending.
-func (all *timers) cancelPending(command string, machine native.Machine, pending timers) {
-	others := slices.Clone(pending)
-	others.cancelEqual(command, machine)
-	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool {
-		return slices.Contains(pending, timer) && !slices.Contains(others, timer)
-	})
-}
-
-// cancelEqual removes the timers that make this call, even if their arguments are written differently.
-func (all *timers) cancelEqual(command string, machine native.Machine) {
-	key := machine.TimerKey(command)
-	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool {
+// equalTo returns a test for the timers that make this call, even if their arguments are written differently.
+func equalTo(command string, machine native.Machine) func(*pendingTimer) bool {
+	key := sync.OnceValue(func() string { return machine.TimerKey(command) })
+	return func(timer *pendingTimer) bool {
 		if timer.keyedBy != machine {
 			timer.key, timer.keyedBy = machine.TimerKey(timer.command), machine
 		}
-		return timer.key == key
-	})
+		return timer.key == key()
+	}
+}
+
+// cancelEqual removes the timers that make this call.
+func (all *timers) cancelEqual(command string, machine native.Machine) {
+	*all = slices.DeleteFunc(*all, equalTo(command, machine))
 }
 
 func (all *timers) cancelMethod(method string) {

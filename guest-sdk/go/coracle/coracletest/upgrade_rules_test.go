@@ -61,3 +61,40 @@ func TestAdvanceReportsABugInOnStartOnce(t *testing.T) {
 	shows(t, "on_start has a bug", h.TryAdvance(0))
 	h.Advance(0)
 }
+
+type alarmClock struct{}
+
+type alarmRing struct {
+	N   int
+	Why string `json:"why,omitempty" default:"late"`
+}
+
+func (a *alarmClock) Ring(alarmRing) {}
+func (a *alarmClock) Stop()          { coracle.Cancel(a.Ring, alarmRing{N: 1, Why: "late"}) }
+
+func (a *alarmClock) OnStart() {
+	coracle.After(10*time.Second, a.Ring, alarmRing{N: 1})
+	coracle.After(11*time.Second, a.Ring, alarmRing{N: 1})
+	coracle.Cancel(a.Ring, alarmRing{N: 2})
+	coracle.After(12*time.Second, a.Ring, alarmRing{N: 2})
+}
+
+func TestOnStartKeepsEqualTimersUnlessItCancelsThem(t *testing.T) {
+	h := New(t, func() {
+		a := &alarmClock{}
+		coracle.Serve(a, coracle.Command(a.Stop), coracle.Timer(a.Ring), coracle.Timer(a.OnStart))
+	})
+	start := h.Now()
+	delays := func() (all []time.Duration) {
+		for _, timer := range h.Timers() {
+			all = append(all, timer.Due.Sub(start))
+		}
+		return all
+	}
+	h.Advance(5 * time.Second)
+	h.Restore()
+	shows(t, "[10s 11s 17s]", delays())
+	// The timers omit the default that Stop spells out.
+	h.MustCall("stop", nil)
+	shows(t, "[17s]", delays())
+}

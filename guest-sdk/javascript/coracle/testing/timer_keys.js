@@ -11,7 +11,8 @@ const INSTANT = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$
 /** @type {(method: Method, json: string) => string} Returns a key that is equal for equivalent timer arguments. */
 export function timerKey({ params = [] }, json) {
   const properties = Object.fromEntries(params.map(({ name, type }) => [name, type]));
-  return comparable({ properties }, parseExact(json));
+  const defaults = params.filter((param) => param.default !== undefined).map((param) => [param.name, param.default]);
+  return comparable({ properties }, Object.assign(Object.fromEntries(defaults), parseExact(json)));
 }
 
 /** @type {(type: Described, json: unknown) => string} */

@@ -39,20 +39,26 @@ export class Timers {
   }
 
   /**
-   * Cancels the timers that make this call, even if their arguments are written differently.
+   * Returns the timers that make this call, even if their arguments are written differently.
    * @param {string} command
    * @param {Method} [method]
    */
-  cancelEqual(command, method) {
-    for (const timer of this.#timers) if (timer.command === command) this.#timers.delete(timer);
-    if (!method?.params || !/"(date-time|x-set)"/.test(JSON.stringify(method.params))) return;
-    const key = timerKey(method, partsOf(command)[1]);
-    for (const timer of this.#timers) {
-      const [name, json] = partsOf(timer.command);
-      if (name !== method.name) continue;
-      if (!this.#keys.has(timer)) this.#keys.set(timer, timerKey(method, json));
-      if (this.#keys.get(timer) === key) this.#timers.delete(timer);
+  equalTo(command, method) {
+    if (!method?.params || !/"(date-time|x-set|default)"/.test(JSON.stringify(method.params))) {
+      return [...this.#timers].filter((timer) => timer.command === command);
     }
+    const key = timerKey(method, partsOf(command)[1]);
+    return [...this.#timers].filter((timer) => {
+      const [name, json] = partsOf(timer.command);
+      if (name !== method.name) return false;
+      if (!this.#keys.has(timer)) this.#keys.set(timer, timerKey(method, json));
+      return this.#keys.get(timer) === key;
+    });
+  }
+
+  /** @param {string} command @param {Method} [method] */
+  cancelEqual(command, method) {
+    for (const timer of this.equalTo(command, method)) this.#timers.delete(timer);
   }
 
   /** @param {string} method */

@@ -253,13 +253,11 @@ class Harness(Generic[M]):
             return result_json(result)
 
         result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY)
-        if method.name in START_CALLS:
-            # A node repeats these methods after every upgrade, so their timers replace the equal pending timers.
-            for effect in effects:
-                if effect[0] == ADD:
-                    self._cancel_timers(effect[13:])
+        # A node repeats these methods after every upgrade, so they add no timer if an equal timer already exists.
+        existing = {*self._timers.all} if method.name in START_CALLS else set()
         for effect in effects:
-            self._apply_effect(effect, timer)
+            if not existing or effect[0] != ADD or existing.isdisjoint(self._equal_timers(effect[13:])):
+                self._apply_effect(effect, timer)
         return result
 
     def _call_untyped(self, name: str, command: Any = "") -> Any:
@@ -353,6 +351,9 @@ class Harness(Generic[M]):
             self._cancel_timers(effect[5:])
         else:
             self._timers.add(effect[13:], int.from_bytes(effect[1:9], "little"), self._time, by)
+
+    def _equal_timers(self, command: bytes) -> list[Pending]:
+        return self._timers.equal_to(command, self._methods.get(method_of(command)))
 
     def _cancel_timers(self, command: bytes) -> None:
         self._timers.cancel_equal(command, self._methods.get(method_of(command)))

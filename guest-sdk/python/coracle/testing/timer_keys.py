@@ -6,8 +6,9 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any
 
-from ..schema import WORDS, Json, Types
-from ..signatures import Method
+from ..messages import dumps
+from ..schema import WORDS, Json, Types, defaults_of
+from ..signatures import Method, canonical
 from ..text import parse
 from ..times import EPOCH, TIMES
 
@@ -16,7 +17,7 @@ MAX_CACHED_KEYS = 1 << 16
 
 
 def equal_timers(method: Method, command: bytes, pending: Iterable[bytes]) -> list[bytes]:
-    if all(form in WORDS for form in method.parameters.values()):
+    if len(method.required) == len(method.parameters) and all(form in WORDS for form in method.parameters.values()):
         return []
     key, prefix = timer_key(method, command), f"{method.name} ".encode()
     return [other for other in pending if other.startswith(prefix) and timer_key(method, other) == key]
@@ -26,7 +27,8 @@ def equal_timers(method: Method, command: bytes, pending: Iterable[bytes]) -> li
 def timer_key(method: Method, command: bytes) -> object:
     """Returns a value that is equal for two commands of the method if they name the same timer."""
     properties = {name: Types(None).of(form) for name, form in method.parameters.items()}
-    return comparable({"properties": properties}, parse(command.partition(b" ")[2].decode() or "{}"))
+    defaults = parse(dumps(canonical(defaults_of(method))))
+    return comparable({"properties": properties}, defaults | parse(command.partition(b" ")[2].decode() or "{}"))
 
 
 def comparable(shape: Json, json: Any) -> object:

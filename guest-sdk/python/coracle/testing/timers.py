@@ -58,10 +58,14 @@ class Timers:
     def commands(self) -> list[bytes]:
         return [each.command for each in self.all]
 
-    def cancel_equal(self, command: bytes, method: Method | None) -> None:
-        """Cancels the timers that make this call, even if their arguments are written differently."""
+    def equal_to(self, command: bytes, method: Method | None) -> list[Pending]:
+        """Returns the timers that make this call, even if their arguments are written differently."""
         equal = {command, *(equal_timers(method, command, self.commands()) if method else [])}
-        self.all = [each for each in self.all if each.command not in equal]
+        return [each for each in self.all if each.command in equal]
+
+    def cancel_equal(self, command: bytes, method: Method | None) -> None:
+        equal = {*self.equal_to(command, method)}
+        self.all = [each for each in self.all if each not in equal]
 
     def cancel_method(self, name: str) -> None:
         self.all = [each for each in self.all if method_of(each.command) != name]

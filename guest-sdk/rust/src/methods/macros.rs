@@ -258,6 +258,7 @@ macro_rules! method {
                     name: $crate::methods::wire_name(stringify!($parameter)),
                     shape: || $crate::methods::ordered_shape::<$Type>(),
                     is_optional: || $crate::method!(@optional $Type, $($default)?),
+                    default_source: stringify!($($default)?),
                 }),*],
                 result: || $crate::method!(@returns $Result).success().shape(),
             },

@@ -7,6 +7,7 @@ use super::dispatch::{BAD_CALL, BAD_QUERY, NOT_YET, OK, QUERY_WAITS, REFUSED, UN
 use super::{Context, Kind, Methods, Signature, all, listed};
 use crate::json::{Dialect, Reader, Writer};
 use crate::test_host::{frame, take_u32};
+use crate::testing::timer_keys::equal_timers;
 use crate::{Environment, Value, testing};
 
 /// The decoded outcome of one call.
@@ -102,18 +103,34 @@ impl Outcome {
         !matches!(self.status, OK | BAD_CALL)
     }
 
-    /// Returns cancellations for the timers that the call replaces. Only `on_start` and `on_members` replace timers,
-    /// because the host repeats them after every upgrade.
-    pub(crate) fn replaced_timers(&self, call: &[u8]) -> Vec<Effect> {
+    /// Drops the timers that `on_start` or `on_members` sets while an equal timer from before the call exists, because
+    /// the host repeats these methods after every upgrade.
+    pub(crate) fn skip_existing_timers<'a>(
+        &mut self,
+        call: &[u8],
+        signatures: &[&Signature],
+        existing: impl Iterator<Item = &'a String>,
+    ) {
         let method = call.split(|byte| *byte == b' ').next();
-        let is_lifecycle = matches!(method, Some(b"on_start" | b"on_members"));
-        let cancellations = self.effects.iter().filter_map(|effect| match effect {
-            Effect::Add { command, .. } if is_lifecycle => Some(Effect::Cancel {
+        if !matches!(method, Some(b"on_start" | b"on_members")) {
+            return;
+        }
+        let mut existing = Vec::from_iter(existing);
+        self.effects.retain(|effect| {
+            let (Effect::Add { command, .. } | Effect::Cancel { command }) = effect else {
+                return true;
+            };
+            let cancel = Effect::Cancel {
                 command: command.clone(),
-            }),
-            _ => None,
+            };
+            let equal = equal_timers(signatures, &cancel, existing.iter().copied());
+            let is_equal = |other: &&String| *other == command || equal.contains(*other);
+            if matches!(effect, Effect::Add { .. }) {
+                return !existing.iter().any(is_equal);
+            }
+            existing.retain(|other| !is_equal(other));
+            true
         });
-        cancellations.collect()
     }
 
     pub(crate) fn result(self) -> Result<String, testing::Failure> {

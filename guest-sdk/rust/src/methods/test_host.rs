@@ -197,8 +197,9 @@ impl<M: Methods> MethodHost<M> {
             self.machine = loaded.expect("cannot restore the state");
         }
         self.store.keep();
-        let replaced = outcome.replaced_timers(command.as_bytes());
-        for effect in replaced.into_iter().chain(outcome.effects.drain(..)) {
+        let existing = self.timers.iter().map(|(command, _)| command);
+        outcome.skip_existing_timers(command.as_bytes(), &signatures::<M>(), existing);
+        for effect in outcome.effects.drain(..) {
             self.keep(effect);
         }
         match outcome.result() {

@@ -4,7 +4,7 @@ use super::timers::method_of;
 use super::{Value, json, parsed};
 use crate::json::instant;
 use crate::methods::native::Effect;
-use crate::methods::{Shape, Signature};
+use crate::methods::{Shape, Signature, default_of};
 
 /// Returns the pending timers whose arguments equal those of the timer that `effect` cancels.
 pub(crate) fn equal_timers<'a>(
@@ -20,12 +20,14 @@ pub(crate) fn equal_timers<'a>(
         .iter()
         .filter(|signature| signature.name == method)
         .flat_map(|signature| signature.params);
+    let defaults = params
+        .clone()
+        .filter_map(|param| Some((param.name, default_of(param)?)));
+    let defaults = Vec::from_iter(defaults);
     let properties: Shape = params.map(|param| (param.name, (param.shape)())).collect();
     let described = properties.to_string();
-    if !["date-time", "decimal", "x-set"]
-        .iter()
-        .any(|word| described.contains(word))
-    {
+    let words = ["date-time", "decimal", "x-set"];
+    if defaults.is_empty() && !words.iter().any(|word| described.contains(word)) {
         return Vec::new();
     }
     let shape = json!({"properties": properties});
@@ -33,7 +35,12 @@ pub(crate) fn equal_timers<'a>(
         let (_, arguments) = command
             .split_once(' ')
             .filter(|(name, _)| *name == method)?;
-        Some(comparable(&shape, &parsed(arguments)))
+        let mut arguments = parsed(arguments);
+        for (name, default) in &defaults {
+            let members = arguments.as_object_mut()?;
+            members.entry(*name).or_insert_with(|| default.clone());
+        }
+        Some(comparable(&shape, &arguments))
     };
     let wanted = key(command);
     pending

@@ -222,8 +222,8 @@ fn the_schema_has_the_signatures() {
     let line = json!({"type": "object", "title": "Line", "properties": {"count": byte}, "required": ["count"]});
     let params = json!([
         {"name": "lines", "type": {"type": "array", "items": line}},
-        {"name": "note", "optional": true, "type": {"anyOf": [{"type": "string"}, {"type": "null"}]}},
-        {"name": "type", "optional": true, "type": byte},
+        {"name": "note", "optional": true, "default": null, "type": {"anyOf": [{"type": "string"}, {"type": "null"}]}},
+        {"name": "type", "optional": true, "default": 7, "type": byte},
     ]);
     let doc = "Adds lines up.\n\nAt most 100.";
     let order = json!({"name": "order", "kind": "command", "doc": doc, "params": params, "result": {"type": "string"}});

@@ -107,3 +107,44 @@ fn removing_a_row_that_cannot_exist_does_not_trap() {
         assert_eq!(Harness::<Gate>::new().call("remove", row), Ok(false.into()));
     }
 }
+
+methods! {
+    struct Alarm { rings: Vec<String> }
+
+    impl Alarm {
+        #[command]
+        fn stop(&mut self, context: &Context) {
+            context.cancel("ring", (1, "late"));
+        }
+
+        #[timer]
+        fn ring(&mut self, id: u8, why: String = "late".into()) {
+            self.rings.push(why + &id.to_string());
+        }
+
+        #[timer]
+        fn on_start(&mut self, context: &Context) {
+            context.after(10, "ring", (1,));
+            context.after(11, "ring", (1,));
+            context.cancel("ring", (2,));
+            context.after(12, "ring", (2,));
+        }
+    }
+}
+
+#[test]
+fn on_start_keeps_equal_timers_unless_it_cancels_them() -> Result<(), Failure> {
+    let mut alarm = Harness::<Alarm>::new();
+    let start = alarm.now();
+    let seconds = |alarm: &Harness<Alarm>| {
+        let timers = alarm.timers().into_iter();
+        Vec::from_iter(timers.map(|timer| (timer.due - start) / 1_000_000_000))
+    };
+    alarm.advance(5)?;
+    let mut alarm = alarm.upgrade::<Alarm>().unwrap();
+    assert_eq!(seconds(&alarm), [10, 11, 17]);
+    // The timers omit the default that `stop` spells out.
+    alarm.call("stop", ())?;
+    assert_eq!(seconds(&alarm), [17]);
+    Ok(())
+}

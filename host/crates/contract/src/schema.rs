@@ -97,6 +97,10 @@ pub struct Parameter {
     /// The argument may be left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
+    /// The value of an omitted argument, which may be null. The host uses it only to
+    /// [compare timers](crate::timer_values). Clients do not see it, because it may be confidential.
+    #[serde(default, deserialize_with = "types::note", skip_serializing)]
+    pub default: Option<Value>,
 }
 
 /// A topic or topic prefix, and the type of its events.
@@ -258,6 +262,7 @@ impl Method {
             name,
             shape,
             optional,
+            ..
         } in params
         {
             match arguments.get(name).map(|value| shape.check(value)) {

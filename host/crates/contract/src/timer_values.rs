@@ -32,11 +32,28 @@ pub fn is_enabled(spec: &MachineSpec, schema: &Schema) -> bool {
 /// Whether a plugin needs [`CONTRACT`]. A float in a command is too common to be a reason, and seldom names a timer.
 pub fn is_needed(schema: &Schema) -> bool {
     let needs = |method: &Method| match method.kind {
-        MethodKind::Timer => takes(method, has_multiple_encodings),
-        MethodKind::Command => takes(method, |shape| Format::of(shape).is_some()),
+        MethodKind::Timer => has_defaults(method) || takes(method, has_multiple_encodings),
+        MethodKind::Command => {
+            has_defaults(method) || takes(method, |shape| Format::of(shape).is_some())
+        }
         MethodKind::Query => false,
     };
     schema.timers_by_value && schema.methods.iter().any(needs)
+}
+
+fn has_defaults(method: &Method) -> bool {
+    let mut params = method.params.iter().flatten();
+    params.any(|param| param.default.is_some())
+}
+
+/// Normalises each default as the only argument of a call, so that the same work limit applies to it.
+fn normal_defaults(method: &Method) -> BTreeSet<String> {
+    let defaults = method.params.iter().flatten().filter_map(|param| {
+        let default = param.default.as_ref()?;
+        let command = format!(r#"{} {{"{}":{default}}}"#, method.name, param.name);
+        Arguments::read(method, command.as_bytes())?.normal.pop()
+    });
+    defaults.collect()
 }
 
 fn has_multiple_encodings(shape: &Type) -> bool {
@@ -114,8 +131,9 @@ impl TimerKey {
 #[derive(Debug, Clone)]
 pub struct TimerIndex {
     schema: Arc<Schema>,
-    /// The positions in the schema of the methods whose arguments can be written in several ways.
-    methods: BTreeMap<Vec<u8>, usize>,
+    /// The methods whose arguments can be written in several ways, with their positions in the schema and their
+    /// normalised defaults.
+    methods: BTreeMap<Vec<u8>, (usize, BTreeSet<String>)>,
     /// Holds hashes instead of keys, to take a fixed size per timer. No result depends on the hash function.
     commands: BTreeSet<(u64, Bytes)>,
 }
@@ -127,8 +145,11 @@ impl TimerIndex {
             .methods
             .iter()
             .enumerate()
-            .filter(|(_, method)| takes(method, has_multiple_encodings))
-            .map(|(position, method)| (method.name.clone().into_bytes(), position));
+            .filter(|(_, method)| has_defaults(method) || takes(method, has_multiple_encodings))
+            .map(|(position, method)| {
+                let name = method.name.clone().into_bytes();
+                (name, (position, normal_defaults(method)))
+            });
         let mut index = Self {
             schema: Arc::clone(schema),
             methods: methods.collect(),
@@ -147,12 +168,15 @@ impl TimerIndex {
 
     /// Returns a timer's normalised key, or `None` if only its bytes identify it.
     pub fn key(&self, command: &[u8]) -> Option<TimerKey> {
-        let method = &self.schema.methods[*self.methods.get(method_of(command))?];
+        let (position, defaults) = self.methods.get(method_of(command))?;
+        let method = &self.schema.methods[*position];
         if answered_link(command).is_some() {
             return None;
         }
-        let arguments = Arguments::read(method, command)?.normal;
-        Some(TimerKey(format!("{} {arguments}", method.name)))
+        let mut arguments = Arguments::read(method, command)?.normal;
+        // Removing defaults makes the same timers equal as adding them, but keeps the work independent of their size.
+        arguments.retain(|argument| !defaults.contains(argument));
+        Some(TimerKey(format!("{} {}", method.name, arguments.join(","))))
     }
 
     /// Adds a timer that was set.

@@ -14,7 +14,8 @@ const STEPS_PER_BYTE: usize = 64;
 static ANY: LazyLock<Type> = LazyLock::new(Type::default);
 
 pub(super) struct Arguments {
-    pub(super) normal: String,
+    /// The name and value of each argument in a normal form, sorted.
+    pub(super) normal: Vec<String>,
     /// The durations that do not state their unit, by their paths, each with the format that supplies the unit.
     pub(super) plain_durations: BTreeMap<String, Format>,
 }
@@ -105,9 +106,10 @@ impl<'a> Reader<'a> {
             Value::Object(members) => {
                 let keys = shape.property_names.as_deref().or(shape.keys.as_deref());
                 let others = shape.additional_properties.as_deref();
-                self.members(members, keys.unwrap_or(&ANY), |name| {
+                let parts = self.members(members, keys.unwrap_or(&ANY), |name| {
                     shape.properties.get(name).or(others)
-                })
+                })?;
+                Some(format!("{{{}}}", parts.join(",")))
             }
             _ => Some(value.to_string()),
         }
@@ -133,7 +135,7 @@ impl<'a> Reader<'a> {
         members: &Map<String, Value>,
         keys: &Type,
         type_of: impl Fn(&str) -> Option<&'t Type>,
-    ) -> Option<String> {
+    ) -> Option<Vec<String>> {
         let mut parts = Vec::new();
         for (name, member) in members {
             self.path.push(name.clone());
@@ -150,7 +152,7 @@ impl<'a> Reader<'a> {
             self.path.pop();
         }
         parts.sort_unstable();
-        Some(format!("{{{}}}", parts.join(",")))
+        Some(parts)
     }
 
     /// Reads a time, duration, decimal or byte string in the form of any SDK.

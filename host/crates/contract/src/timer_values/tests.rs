@@ -163,6 +163,54 @@ fn a_plugin_needs_the_contract_only_if_it_asks() {
     assert!(!is_needed(&schema));
 }
 
+fn with_default(shape: &Value, default: &Value) -> Arc<Schema> {
+    let params = json!([{"name": "a", "type": shape, "optional": true, "default": default}]);
+    let methods = json!([{"name": "ring", "kind": "command", "params": params}]);
+    let schema = json!({"methods": methods, "timers_by_value": true});
+    Arc::new(Schema::decode(schema.to_string().as_bytes()).unwrap())
+}
+
+#[test]
+fn an_omitted_argument_equals_its_default() {
+    let omitted = Bytes::from("ring {}");
+    let long = json!("x".repeat(10_000));
+    let long_json = long.to_string();
+    for (shape, default, equal, other) in [
+        (json!({}), json!("late"), r#""late""#, "null"),
+        (json!({}), json!(null), "null", "0"),
+        (json!({"type": "number"}), json!(30.0), "30", "30.5"),
+        (text_of("decimal"), json!("1.50"), r#""1.5""#, r#""15""#),
+        (json!({"x-set": true}), json!([2, 1]), "[1,2]", "[]"),
+        (json!({}), long, long_json.as_str(), r#""x""#),
+    ] {
+        let all = [ring(equal), omitted.clone(), ring(other)];
+        let index = TimerIndex::new(&with_default(&shape, &default), &all);
+        let key = index.key(&omitted).unwrap();
+        assert_eq!(index.find(&key), all[..2].to_vec());
+    }
+}
+
+#[test]
+fn an_omitted_argument_without_a_default_equals_no_value() {
+    let index = TimerIndex::new(&schema(&json!({})), []);
+    assert_ne!(index.key(b"ring {}"), index.key(&ring("null")));
+}
+
+#[test]
+fn a_costly_default_is_ignored() {
+    let shape = json!({"items": {"anyOf": vec![json!({}); 1000]}});
+    let index = TimerIndex::new(&with_default(&shape, &json!([1])), []);
+    assert!(index.key(b"ring {}").is_some());
+    assert_eq!(index.key(&ring("[1]")), None);
+}
+
+#[test]
+fn a_default_needs_the_contract_and_is_hidden_from_clients() {
+    let schema = with_default(&json!({}), &json!("late"));
+    assert!(is_needed(&schema));
+    assert!(!serde_json::to_string(&*schema).unwrap().contains("late"));
+}
+
 /// Returns the path that prevents a change of the parameter `a` from the first type to the second.
 fn retyped(shapes: [&Value; 2]) -> Option<String> {
     let [old, new] = shapes.map(|shape| {
