@@ -59,6 +59,9 @@ impl BackupSchedule {
 pub struct BackupStatus {
     /// The backup schedule, if one is set.
     pub schedule: Option<BackupSchedule>,
+    /// The last schedule, while scheduled backups are turned off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_schedule: Option<BackupSchedule>,
     /// The node that is currently taking a backup, if any.
     pub running_on: Option<u64>,
     /// The due time of the next backup, in seconds since the Unix epoch.

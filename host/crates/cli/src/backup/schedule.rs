@@ -51,7 +51,7 @@ pub(super) struct Schedule {
     /// Run the scheduled backup now
     #[arg(long)]
     now: bool,
-    /// Disable the schedule; existing backups are kept
+    /// Disable the schedule; existing backups are kept, and the next schedule inherits the key and --keep
     #[arg(long)]
     off: bool,
 }
@@ -91,6 +91,7 @@ impl Schedule {
             let expected = Expected::backup_schedule(&status);
             let keep = status
                 .schedule
+                .or(status.ended_schedule)
                 .map_or(DEFAULT_KEEP, |present| present.keep.max(DEFAULT_KEEP));
             Ok(client
                 .set_backup_schedule_if(&schedule(keep), expected)

@@ -12,6 +12,7 @@ use super::recoveries::Recoveries;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
 use super::verification::{DEFAULT_VERIFY_SECONDS, Verification, Verified};
+use crate::features::Feature;
 
 /// The maximum number of runs in the history.
 pub const MAX_BACKUP_RUNS: usize = 20;
@@ -176,11 +177,15 @@ pub(super) struct BackupRecorder<'a> {
     backups: &'a mut Option<Backups>,
     verification: &'a mut Option<Verification>,
     recoveries: &'a mut Recoveries,
+    /// `None` before the cluster version 0.5.
+    ended_schedule: Option<&'a mut Option<BackupSchedule>>,
 }
 
 impl<'a> BackupRecorder<'a> {
     pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        let is_adopted = state.uses(Feature::Version5);
         Self {
+            ended_schedule: is_adopted.then_some(&mut state.ended_schedule),
             backups: &mut state.backups,
             verification: &mut state.verification,
             recoveries: &mut state.recoveries,
@@ -237,6 +242,13 @@ impl<'a> BackupRecorder<'a> {
 
     fn set_schedule(&mut self, time: u64, schedule: Option<BackupSchedule>, every: Option<u64>) {
         self.recoveries.needs_backup_review = false;
+        if let Some(ended) = self.ended_schedule.as_deref_mut() {
+            let present = self
+                .backups
+                .as_ref()
+                .map(|backups| backups.schedule.clone());
+            *ended = present.or(ended.take()).filter(|_| schedule.is_none());
+        }
         match (schedule, &mut *self.backups) {
             (Some(schedule), Some(backups)) if backups.schedule.to == schedule.to => {
                 (backups.schedule, backups.is_wanted, backups.running) = (schedule, true, None);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{AccessTokens, TokenRegistry};
 use super::audit::Trail;
 use super::authority::Authorities;
-use super::backups::{BackupRecorder, Backups};
+use super::backups::{BackupRecorder, BackupSchedule, Backups};
 use super::command::DirectoryCommand;
 use super::fsm::{Fsm, Wanted};
 use super::fsm_tokens::FsmTokens;
@@ -97,6 +97,9 @@ pub struct DirectoryState {
     pub(super) recoveries: Recoveries,
     /// Which tokens have ended with their fsm.
     pub(super) fsm_tokens: FsmTokens,
+    /// The backup schedule that was turned off, whose key and retention the next one inherits. Requires the cluster
+    /// version 0.5.
+    pub ended_schedule: Option<BackupSchedule>,
 }
 
 impl DirectoryState {
@@ -171,7 +174,7 @@ impl DirectoryState {
             operations: self.operations.is_used(),
             ownership: self.ownership.is_used(),
             recoveries: self.recoveries.is_used(),
-            fsm_tokens: self.fsm_tokens.is_used(),
+            version5: self.fsm_tokens.is_used() || self.ended_schedule.is_some(),
         };
         versions::pack(&present, in_use)
     }

@@ -27,7 +27,7 @@ const ADDED: [(u8, usize); 15] = [
     (13, 5), // `operations`
     (14, 2), // `ownership`
     (15, 2), // `recoveries`
-    (16, 2), // `fsm_tokens`
+    (16, 3), // `fsm_tokens` and `ended_schedule`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -45,15 +45,13 @@ pub(super) struct InUse {
     pub(super) operations: bool,
     pub(super) ownership: bool,
     pub(super) recoveries: bool,
-    pub(super) fsm_tokens: bool,
+    pub(super) version5: bool,
 }
 
 /// Converts the current encoding to the oldest lossless version, which older nodes can read and would write too.
 pub(super) fn pack(current: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
-        InUse {
-            fsm_tokens: true, ..
-        } => 16,
+        InUse { version5: true, .. } => 16,
         InUse {
             recoveries: true, ..
         } => 15,

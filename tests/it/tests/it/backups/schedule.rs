@@ -150,6 +150,14 @@ fn setting_the_schedule_again_keeps_its_key() {
     for rest in ["first --every 2h", "second", "third --keep 3"] {
         assert_eq!(key_of(&set(rest)), key, "{rest}");
     }
+    ok(&cluster, &set("third --keep 50"));
+    ok(&cluster, "backup schedule --off");
+    ok(&cluster, "backup schedule --off");
+    let again = json(&cluster, &set("after-a-pause"))["schedule"].take();
+    assert_eq!(
+        (&again["key_file"], &again["keep"]),
+        (&key.clone().into(), &50.into())
+    );
     let put =
         |body: serde_json::Value| http(&cluster, 1, "PUT /v1/backups/schedule", &body.to_string());
     let mut body =

@@ -112,7 +112,10 @@ impl Schedules {
         deadline: Instant,
     ) -> Result<BackupStatus, ApiError> {
         let present = before.backups.as_ref();
-        let present_key = present.and_then(|backups| backups.schedule.key_file.clone());
+        let last = present
+            .map(|backups| &backups.schedule)
+            .or(before.ended_schedule.as_ref());
+        let present_key = last.and_then(|schedule| schedule.key_file.clone());
         let verify_every_seconds = wanted
             .as_ref()
             .and_then(|wanted| wanted.verify_every_seconds);
@@ -205,12 +208,14 @@ impl Schedules {
 
     fn status_of(&self, directory: &DirectoryState) -> BackupStatus {
         let mut status = BackupStatus::default();
+        status.ended_schedule = directory.ended_schedule.as_ref().map(schedule_to_api);
         let Some(backups) = &directory.backups else {
             return status;
         };
-        let (stored, now) = (&backups.schedule, self.cluster.time.seconds());
-        let mut schedule = BackupSchedule::new(&stored.to, stored.every_seconds, stored.keep.get());
-        schedule.key_file.clone_from(&stored.key_file);
+        let (mut schedule, now) = (
+            schedule_to_api(&backups.schedule),
+            self.cluster.time.seconds(),
+        );
         if directory.uses(Feature::VerifiedBackups) {
             let Verification {
                 every_seconds,
@@ -243,6 +248,12 @@ fn unconditional(
         (Some(schedule), Some(every)) => BackupStep::SetVerified(schedule, every),
         (schedule, _) => BackupStep::Set(schedule),
     }
+}
+
+fn schedule_to_api(stored: &directory::BackupSchedule) -> BackupSchedule {
+    let mut schedule = BackupSchedule::new(&stored.to, stored.every_seconds, stored.keep.get());
+    schedule.key_file.clone_from(&stored.key_file);
+    schedule
 }
 
 fn run_to_api(run: &directory::BackupRun) -> BackupRun {
