@@ -37,8 +37,11 @@ fn a_reused_name_does_not_revive_a_token_but_a_restore_does() {
     let successor = ok(&cluster, "token create access next --role write --fsm kv");
     by(&cluster, &successor, "apply kv put boat kayak", 0);
     ok(&cluster, "backup later");
-    ok(&cluster, "restore later --replace");
-    check_ended(&cluster, &token);
+    // The first of these restores is a mistake, which the second repairs.
+    for backup in ["saved", "later"] {
+        ok(&cluster, &format!("restore {backup} --replace"));
+        check_ended(&cluster, &token);
+    }
 
     for restore in ["restore saved", "fsm create kv --from-snapshot kv.snapshot"] {
         ok(&cluster, "fsm remove kv");

@@ -244,7 +244,9 @@ impl RestoreRequests {
                 .image_here(image, &self.cluster.nodes.serving())
                 .await?;
             bytes = bytes.saturating_add(file.bytes);
-            if self.cluster.directory().has_ended_tokens(&wanted.fsm) {
+            // An fsm that has data of its own stays that fsm, and may get its data back with the next restore.
+            let is_first_state = wanted.create.is_some() || wanted.fresh;
+            if is_first_state && self.cluster.directory().has_ended_tokens(&wanted.fsm) {
                 let origin = self.artifacts.origin_of(image, file.group).await?;
                 origins.insert(wanted.fsm.clone(), origin);
             }
