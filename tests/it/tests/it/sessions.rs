@@ -9,6 +9,8 @@ use coracle_it::{Cluster, TOKEN, eventually};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::backups::{self, by, has, ok};
+
 /// Returns commands that each succeed only once, and only directly after their predecessor.
 fn chain(steps: Range<u64>) -> String {
     let line = |step| match step {
@@ -404,4 +406,25 @@ fn a_load_outlasts_its_timeout_while_the_fsm_applies_commands() {
     assert_eq!(code, Some(0), "{said}");
     assert_eq!(summary[0]["count"], 2601);
     assert_eq!(crate::probe::state(&cluster).value["total"], 2001);
+}
+
+#[test]
+fn a_load_is_resumed_neither_with_another_file_nor_after_a_restore() {
+    let cluster = with_kv(1);
+    let write = |text: String| std::fs::write(cluster.folder().join("lines"), text).unwrap();
+    ok(&cluster, "snapshot save kv empty");
+    write(chain(0..5));
+    let summary = backups::json(&cluster, "apply kv --lines lines");
+    let resume = format!(
+        "apply kv --lines lines --resume {}",
+        summary["session"].as_str().unwrap()
+    );
+    assert_eq!(backups::json(&cluster, &resume)["earlier"], 5);
+
+    write("put other 1\n".to_owned() + &chain(0..5));
+    has(&by(&cluster, TOKEN, &resume, 2), "is not the file");
+
+    write(chain(0..5));
+    ok(&cluster, "snapshot restore kv empty");
+    has(&by(&cluster, TOKEN, &resume, 2), "was restored");
 }

@@ -45,10 +45,14 @@ pub(super) async fn run(
         true => Lines::verbatim(MAX_LINE_BYTES),
         false => Lines::commands(MAX_LINE_BYTES),
     };
+    let input = source::digest(file)?;
+    if let Some(token) = options.resume {
+        token.check(client, fsm, input).await?;
+    }
     let (chunks, total) = source::open(file, lines)?;
     let started = Instant::now();
     let session = client.session(fsm, options.session_options()).await?;
-    let name = session.id().map(|id| options.resume_token(id));
+    let name = session.id().map(|id| options.resume_token(id, input));
     console::message(&match &name {
         Some(id) => format!("if this load is interrupted, continue with --resume {id}"),
         None => {
@@ -180,11 +184,7 @@ impl Load<'_> {
             .is_some_and(|problem| problem.index.is_some());
         let is_certain = error.outcome() != Outcome::Unknown;
         let has_ended = matches!(error.code(), Some(Code::SessionEnded | Code::BadRequest));
-        let remedy = if error.code() == Some(Code::TooLarge) {
-            "shorten the line, and "
-        } else {
-            ""
-        };
+        let is_too_large = error.code() == Some(Code::TooLarge);
         let failure = Failure::from(error).at(&format!("line {number}"));
         self.summary.failed += u64::from(was_logged);
         if was_logged && self.options.keep_going {
@@ -198,7 +198,10 @@ impl Load<'_> {
             Some(id) if !is_certain => failure.hint(&format!(
                 "this line and later ones may have been applied; continue with --resume {id}"
             )),
-            Some(id) if !has_ended => failure.then(&format!("{remedy}continue with --resume {id}")),
+            _ if is_too_large => failure.then(&format!(
+                "shorten the line, and continue with --from-line {number}"
+            )),
+            Some(id) if !has_ended => failure.then(&format!("continue with --resume {id}")),
             _ => failure,
         })
     }

@@ -1,7 +1,7 @@
 //! The options of `coracle apply --lines`, and the token that resumes an interrupted load.
 
 use clap::Args;
-use coracle_client::{SessionId, SessionOptions};
+use coracle_client::{Client, SessionId, SessionOptions};
 
 use super::super::Failure;
 
@@ -16,7 +16,7 @@ pub(super) struct LoadOptions {
     /// Read binary commands: give no meaning to a byte order mark, and accept input that resembles UTF-16 or an archive
     #[arg(long, conflicts_with = "command")]
     pub(super) verbatim: bool,
-    /// Resume an interrupted load; the input must be unchanged, and the fsm must not have been restored since
+    /// Resume an interrupted load with the same input, which is checked unless it came from a pipe
     #[arg(long, value_name = "SESSION", value_parser = parse_resume_token, conflicts_with = "command")]
     pub(super) resume: Option<ResumeToken>,
     /// Skip the lines before this line number
@@ -42,13 +42,45 @@ pub(super) struct ResumeToken {
     session: SessionId,
     from_line: u64,
     keep_going: bool,
+    /// The digest of the input, unless that was a pipe.
+    input: Option<u64>,
+}
+
+impl ResumeToken {
+    /// Refuses to resume if the lines that the session has applied may not be those of the input, or are gone.
+    pub(super) async fn check(
+        self,
+        client: &Client,
+        fsm: &str,
+        input: Option<u64>,
+    ) -> Result<(), Failure> {
+        if self.input.is_some() && self.input != input {
+            return Err(Failure::usage(
+                "the input is not the file with which the interrupted load began",
+            )
+            .hint("resume with the unchanged file, or start a new load with --from-line"));
+        }
+        let changes = client.history(fsm).await?.changes;
+        match changes
+            .iter()
+            .find(|change| change.kind == "restore" && change.index > self.session.since)
+        {
+            Some(restore) => Err(Failure::usage(format!(
+                "{fsm} was restored at index {}, after the interrupted load began",
+                restore.index
+            ))
+            .hint("check which lines the fsm has, and start a new load with --from-line")),
+            None => Ok(()),
+        }
+    }
 }
 
 impl LoadOptions {
     /// Returns the value that `--resume` needs to continue this load.
-    pub(super) fn resume_token(&self, session: SessionId) -> String {
+    pub(super) fn resume_token(&self, session: SessionId, input: Option<u64>) -> String {
         let mode = if self.keep_going { "c" } else { "t" };
-        format!("{mode}{}-{session}", self.from_line)
+        let input = input.map_or_else(String::new, |digest| format!("{digest:016x}"));
+        format!("{mode}{}.{input}-{session}", self.from_line)
     }
 
     /// Applies the options stored in the `--resume` token, if any. Fails if they conflict with the command line.
@@ -87,11 +119,17 @@ impl LoadOptions {
 /// Parses a token. Those of 0.4 begin with other letters, because that release numbered the lines differently.
 fn parse_resume_token(name: &str) -> Result<ResumeToken, &'static str> {
     let parse = || {
-        let (from_line, session) = name.strip_prefix(['c', 't'])?.split_once('-')?;
+        let (from_line, rest) = name.strip_prefix(['c', 't'])?.split_once('.')?;
+        let (input, session) = rest.split_once('-')?;
+        let input = match input {
+            "" => None,
+            digest => Some(u64::from_str_radix(digest, 16).ok()?),
+        };
         Some(ResumeToken {
             session: session.parse().ok()?,
             from_line: from_line.parse().ok()?,
             keep_going: name.starts_with('c'),
+            input,
         })
     };
     parse().ok_or(

@@ -2,10 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::thread;
 
 use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::super::Failure;
@@ -55,6 +58,29 @@ pub(crate) fn open(
         }
     });
     Ok((chunks, total))
+}
+
+/// Returns a digest of a file, or of stdin for `-`. A pipe has none, because it can be read only once.
+pub(super) fn digest(file: &Path) -> Result<Option<u64>, Failure> {
+    let read = || -> io::Result<Option<u64>> {
+        let opened = match file == Path::new("-") {
+            true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
+            // Opening a named pipe would take it away from the reader.
+            false if !file.metadata()?.is_file() => return Ok(None),
+            false => File::open(file)?,
+        };
+        if !opened.metadata()?.is_file() {
+            return Ok(None);
+        }
+        let (mut hasher, mut buffer, mut offset) = (Sha256::new(), vec![0; 1 << 20], 0);
+        while let length @ 1.. = opened.read_at(&mut buffer, offset)? {
+            hasher.update(&buffer[..length]);
+            offset += length as u64;
+        }
+        let hash = hasher.finalize();
+        Ok(Some(u64::from_be_bytes(std::array::from_fn(|at| hash[at]))))
+    };
+    read().map_err(|error| Failure::other(format!("cannot read {}: {error}", file.display())))
 }
 
 /// Reads lines until the input ends, an error occurs or the receiver is dropped.
