@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::slice;
 
 use clap::Subcommand;
 use coracle_client::Endpoint;
@@ -239,6 +240,16 @@ pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
         Some(name) => saved.find(name).map(Some),
         None => Ok(None),
     }
+}
+
+/// Returns a saved context that has one of these addresses, and that address.
+pub(super) fn find_by_address(addresses: &[Endpoint]) -> Option<(String, Endpoint)> {
+    let saved = ContextsFile::load(&file()?).ok()?;
+    saved.contexts.into_iter().find_map(|(name, context)| {
+        let is_own =
+            |address: &&Endpoint| context.find_foreign(slice::from_ref(*address)).is_none();
+        Some((name, addresses.iter().find(is_own)?.clone()))
+    })
 }
 
 /// The result of saving a context for a cluster.

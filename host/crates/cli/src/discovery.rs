@@ -118,6 +118,24 @@ impl Global {
         }
     }
 
+    /// Refuses a `--context` whose cluster is not the one that `CORACLE_ENDPOINTS` names.
+    pub(super) fn check_context(&self) -> Result<(), Failure> {
+        if !self.must_match_context {
+            return Ok(());
+        }
+        let context = context::find(self.context.as_deref())?.unwrap_or_default();
+        context
+            .find_foreign(&self.endpoints)
+            .map_or(Ok(()), |foreign| {
+                let problem = format!(
+                    "CORACLE_ENDPOINTS names {foreign}, which is not an address of the context {}",
+                    context.name
+                );
+                Err(Failure::usage(problem)
+                    .hint("unset CORACLE_ENDPOINTS and CORACLE_TOKEN to use the context"))
+            })
+    }
+
     /// Returns an endpoint from `--endpoint` that does not belong to the cluster of `context`.
     pub(super) fn find_foreign_endpoint(&self, context: &context::Context) -> Option<&Endpoint> {
         context.find_foreign(&self.endpoints)?;

@@ -90,6 +90,17 @@ impl Failed {
                 (dropped.await?, target, "has dropped")
             }
         };
+        let found = changed.timers + changed.messages + changed.unknown + changed.blocked;
+        if found == 0 && !target.ids.is_empty() {
+            let problem = format!(
+                "{} has no failed work with the id {}",
+                target.fsm,
+                target.ids.join(" or ")
+            );
+            return Err(
+                Failure::other(problem).hint(&format!("see `coracle failed list {}`", target.fsm))
+            );
+        }
         if global.json() {
             return console::json(&changed);
         }

@@ -86,6 +86,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use coracle_client::{Client, ClientBuilder, Endpoint, parse_duration};
 
@@ -153,6 +154,9 @@ struct Global {
     #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
     #[arg(value_parser = OsStringValueParser::new().map(text::path))]
     ca: Option<PathBuf>,
+    /// Whether the context is from the command line and the endpoints are from the environment, which must not win.
+    #[arg(skip)]
+    must_match_context: bool,
     /// An access token that overrides all other sources. There is no flag, because other users can see arguments.
     #[arg(skip)]
     token: Option<String>,
@@ -419,8 +423,14 @@ pub fn main() -> ExitCode {
 
 /// Parses the command line. If there is no command to run, prints the help or the error and returns the exit code.
 fn parse(line: &[OsString]) -> Result<Cli, Exit> {
-    let read =
-        |line: &[OsString]| Cli::from_arg_matches(&help::parser().try_get_matches_from(line)?);
+    let read = |line: &[OsString]| {
+        let matches = help::parser().try_get_matches_from(line)?;
+        let mut cli = Cli::from_arg_matches(&matches)?;
+        cli.global.must_match_context = matches.value_source("context")
+            == Some(ValueSource::CommandLine)
+            && matches.value_source("endpoints") == Some(ValueSource::EnvVariable);
+        Ok::<_, clap::Error>(cli)
+    };
     let json = requests_json_output(line.iter().map(|word| word.to_string_lossy().into_owned()));
     let refuse = |failure: Failure| {
         failure.print(json);
@@ -466,6 +476,7 @@ impl Failure {
 
 async fn run(cli: &Cli) -> Result<(), Failure> {
     let global = &cli.global;
+    global.check_context()?;
     match &cli.command {
         Command::Demo(command) => command.run(global).await,
         Command::New(command) => command.run(global),

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use super::links;
 use crate::init::{addresses, announce};
 use crate::progress::{Progress, Unit};
-use crate::{Failure, Global, console, times};
+use crate::{Failure, Global, console, context, times};
 use coracle_node::backup::layout::{self, failed, sync};
 use coracle_node::backup::saved::Saved;
 use coracle_node::files::create_private_folder;
@@ -26,6 +26,9 @@ use coracle_node::{access, text};
 /// value that leaves a gap of at least half of it. A returning old node is therefore rejected as removed, even if it
 /// joined after the backup.
 const ID_STEP: u64 = 100;
+
+/// The default of `--base-port`.
+const BASE_PORT: u16 = 7400;
 
 /// The extension of the directory in which the cluster is assembled.
 const PARTIAL: &str = "coracle-partial";
@@ -49,14 +52,9 @@ pub(super) struct Options {
     /// Number of nodes on this machine, 1 to 9 [default: as many as the original cluster had]
     #[arg(long, value_name = "N", requires = "new_cluster")]
     nodes: Option<u64>,
-    /// The first port; each node uses two ports
-    #[arg(
-        long,
-        value_name = "PORT",
-        default_value_t = 7400,
-        requires = "new_cluster"
-    )]
-    base_port: u16,
+    /// The first port; each node uses two ports [default: 7400, unless a saved context has these addresses]
+    #[arg(long, value_name = "PORT", requires = "new_cluster")]
+    base_port: Option<u16>,
     /// The old cluster's ca.key, so that clients can keep their ca.crt; put ca.crt next to the key, or pass it with
     /// --ca
     #[arg(long, value_name = "FILE", requires = "new_cluster")]
@@ -64,6 +62,23 @@ pub(super) struct Options {
     /// Do not select the new cluster's context, even if no context is selected
     #[arg(long, requires = "new_cluster")]
     keep_context: bool,
+}
+
+/// Refuses the addresses of a saved context. The copy accepts the old tokens, so it would take that cluster's writes.
+fn check_unclaimed(addresses: &[init::Addresses]) -> Result<(), Failure> {
+    let urls = addresses
+        .iter()
+        .flat_map(|node| format!("http://{}", node.http).parse());
+    let Some((name, address)) = context::find_by_address(&Vec::from_iter(urls)) else {
+        return Ok(());
+    };
+    let problem = format!(
+        "{address} belongs to the context {name}, whose clients would write to the restored cluster"
+    );
+    Err(Failure::usage(problem).hint(&format!(
+        "for a drill, choose other ports, such as --base-port 7500; to take the place of that cluster, pass \
+         --base-port {BASE_PORT}"
+    )))
 }
 
 impl Options {
@@ -74,7 +89,11 @@ impl Options {
         dir: &Path,
     ) -> Result<(), Failure> {
         let before = (saved.inventory.nodes.len() as u64).clamp(1, init::MAX_NODES);
-        let addresses = addresses(&self.hosts, self.nodes.unwrap_or(before), self.base_port)?;
+        let base_port = self.base_port.unwrap_or(BASE_PORT);
+        let addresses = addresses(&self.hosts, self.nodes.unwrap_or(before), base_port)?;
+        if self.base_port.is_none() && self.hosts.is_empty() {
+            check_unclaimed(&addresses)?;
+        }
         let identity = self.identity(global, &saved)?;
         let (staging, settings) = (StagingDirectory::begin(dir)?, layout::settings(&saved)?);
         let token = access::draw().map_err(InitError::Random)?;

@@ -82,3 +82,32 @@ fn init_and_restore_neither_replace_nor_deselect_a_context() {
     let restored = json(&cluster, &format!("{restore} first"));
     assert_eq!(restored["context"], selected(&cluster).unwrap());
 }
+
+#[test]
+fn a_named_context_does_not_lose_to_the_environment() {
+    let cluster = Cluster::start(1);
+    let production = selected(&cluster).unwrap();
+    cluster.create_fsm("kv", "kv", &[]);
+    let drill = json(&cluster, "init drill --hosts drill.invalid")["context"].take();
+
+    let line = format!("fsm remove kv --context {}", drill.as_str().unwrap());
+    has(&by(&cluster, TOKEN, &line, 2), "unset CORACLE_ENDPOINTS");
+
+    has(
+        &ok(&cluster, &format!("--context {production} fsm list")),
+        "kv",
+    );
+}
+
+#[test]
+fn a_restored_cluster_takes_the_addresses_of_a_context_only_on_request() {
+    let cluster = Cluster::start(1);
+    ok(&cluster, "backup saved");
+    // Neither cluster is started, so nothing listens on the default ports.
+    ok(&cluster, "init original --nodes 1");
+
+    let restore = "restore saved --new-cluster copy";
+    has(&by(&cluster, TOKEN, restore, 2), "belongs to the context");
+
+    ok(&cluster, &format!("{restore} --base-port 7400"));
+}
