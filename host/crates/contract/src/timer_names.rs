@@ -43,24 +43,34 @@ pub fn names_of<V>(timers: &BTreeMap<Bytes, V>, call: &[u8]) -> Vec<Bytes> {
     all.map(|(name, _)| name.clone()).collect()
 }
 
-/// If `call` is [`ON_START`] or [`ON_MEMBERS`], makes the timers that it adds replace the equal timers that
-/// existed before the call. The host repeats these calls after every upgrade, which would multiply a periodic timer.
-pub fn replace_pending_at_start(call: &[u8], effects: &mut Vec<Effect>) {
+/// If `call` is [`ON_START`] or [`ON_MEMBERS`], removes each timer that it adds although an equal one exists and the
+/// call has not cancelled that. The host repeats these calls after every upgrade, which must neither multiply a periodic
+/// timer nor postpone it.
+///
+/// `identity` returns what equal timers have in common, and `exists` whether such a timer existed before the call.
+pub fn keep_existing_at_start<I: Ord>(
+    call: &[u8],
+    effects: &mut Vec<Effect>,
+    identity: impl Fn(&Bytes) -> I,
+    exists: impl Fn(&I) -> bool,
+) {
     if ![ON_START, ON_MEMBERS]
         .map(str::as_bytes)
         .contains(&method_of(call))
     {
         return;
     }
-    let cancellations = effects.iter().filter_map(|effect| match effect {
-        Effect::Add { command, .. } => Some(Effect::Cancel {
-            command: command.clone(),
-        }),
-        _ => None,
+    let mut is_kept = BTreeMap::new();
+    effects.retain(|effect| match effect {
+        Effect::Add { command, .. } => {
+            !*is_kept.entry(identity(command)).or_insert_with_key(&exists)
+        }
+        Effect::Set { command, .. } | Effect::Cancel { command } => {
+            is_kept.insert(identity(command), false);
+            true
+        }
+        Effect::Emit { .. } | Effect::Send(_) => true,
     });
-    let mut all: Vec<_> = cancellations.collect();
-    all.append(effects);
-    *effects = all;
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use coracle_contract::{
     Effect, Ending, Environment, Explanation, FILL_INDEXES, FailureClass, Fault, HitLimit, Limits,
-    MachineSpec, MessageAnswer, ON_MEMBERS, ON_START, Origin, Returned, Schema, timer_names,
-    write_commands,
+    MachineSpec, MessageAnswer, ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
 };
 use coracle_runtime::Plugin;
 
@@ -263,7 +262,9 @@ impl Subject {
     /// Applies the effects of a call that was not rolled back.
     fn keep(&mut self, mut returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
         if let Some(timer) = by {
-            timer_names::replace_pending_at_start(&timer.command, &mut returned.effects);
+            let schema = self.schema.as_ref().filter(|schema| schema.timers_by_value);
+            let timers = &mut self.pending.timers;
+            timers.keep_existing(timer, &mut returned.effects, schema);
         }
         for effect in &returned.effects {
             if let Some(schema) = self.schema.as_ref().filter(|schema| schema.timers_by_value) {

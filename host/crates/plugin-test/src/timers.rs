@@ -94,13 +94,41 @@ impl Timers {
         let (Effect::Set { command, .. } | Effect::Cancel { command }) = effect else {
             return;
         };
-        self.by_value.take_if(|index| !index.is_for(schema));
-        let build = || TimerIndex::new(schema, self.places.keys());
-        let index = self.by_value.get_or_insert_with(build);
+        let index = Self::index(&mut self.by_value, &self.places, schema);
         let equal = index.key(command).map(|key| index.find(&key));
         for other in equal.unwrap_or_default() {
             self.cancel(&other);
         }
+    }
+
+    /// Applies [`timer_names::keep_existing_at_start`] to the effects of a timer. With a schema, timers are compared by
+    /// value.
+    pub(crate) fn keep_existing(
+        &mut self,
+        by: &Timer,
+        effects: &mut Vec<Effect>,
+        schema: Option<&Arc<Schema>>,
+    ) {
+        let index = schema.map(|schema| Self::index(&mut self.by_value, &self.places, schema));
+        let identity = |command: &Bytes| {
+            let key = index.and_then(|index| index.key(command));
+            key.ok_or_else(|| command.clone())
+        };
+        timer_names::keep_existing_at_start(&by.command, effects, identity, |identity| {
+            match identity {
+                Ok(key) => index.is_some_and(|index| !index.find(key).is_empty()),
+                Err(call) => !timer_names::names_of(&self.places, call).is_empty(),
+            }
+        });
+    }
+
+    fn index<'a>(
+        index: &'a mut Option<TimerIndex>,
+        places: &BTreeMap<Bytes, Place>,
+        schema: &Arc<Schema>,
+    ) -> &'a TimerIndex {
+        index.take_if(|index| !index.is_for(schema));
+        index.get_or_insert_with(|| TimerIndex::new(schema, places.keys()))
     }
 
     /// Schedules a lifecycle call for `now`.
@@ -116,7 +144,7 @@ impl Timers {
             index.insert(&command);
         }
         self.set += 1;
-        self.bytes += OVERHEAD + command.len() as u64;
+        self.bytes += OVERHEAD + timer_call(&command).len() as u64;
         self.places.insert(command.clone(), (ready, self.set));
         let timer = Timer {
             command: command.slice_ref(timer_call(&command)),
@@ -128,7 +156,7 @@ impl Timers {
 
     pub(crate) fn cancel(&mut self, command: &[u8]) {
         if let Some(place) = self.places.remove(command) {
-            self.bytes -= OVERHEAD + command.len() as u64;
+            self.bytes -= OVERHEAD + timer_call(command).len() as u64;
             self.pending.remove(&place);
             if let Some(index) = &mut self.by_value {
                 index.remove(command);

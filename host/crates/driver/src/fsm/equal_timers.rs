@@ -23,6 +23,13 @@ enum Identity {
     Call(Bytes),
 }
 
+impl Identity {
+    fn of(command: &Bytes, index: Option<&TimerIndex>) -> Self {
+        let key = index.and_then(|index| index.key(command));
+        key.map_or_else(|| Self::Call(command.clone()), Self::Values)
+    }
+}
+
 /// The changes to the timers of one identity.
 #[derive(Debug, Default)]
 struct EqualChanges {
@@ -44,6 +51,8 @@ pub(super) struct EqualTimers<'a> {
     entry: Index,
     kept: Changes,
     last_call: Changes,
+    /// The timers of the table that have run in this entry.
+    finished: BTreeSet<Bytes>,
 }
 
 impl<'a> EqualTimers<'a> {
@@ -53,6 +62,7 @@ impl<'a> EqualTimers<'a> {
             entry,
             kept: Changes::default(),
             last_call: Changes::default(),
+            finished: BTreeSet::new(),
         }
     }
 
@@ -70,13 +80,12 @@ impl<'a> EqualTimers<'a> {
             if !effects.iter().any(is_timer) {
                 continue;
             }
-            if let Some(timer) = call.timer() {
-                timer_names::replace_pending_at_start(timer, effects);
-            }
             let table = self.table;
             match timer_values::is_enabled(spec, schema) {
-                true => table.with_value_index(schema, |index| self.rewrite(effects, Some(index))),
-                false => self.rewrite(effects, None),
+                true => {
+                    table.with_value_index(schema, |index| self.rewrite(call, effects, Some(index)))
+                }
+                false => self.rewrite(call, effects, None),
             }
         }
     }
@@ -92,11 +101,17 @@ impl<'a> EqualTimers<'a> {
         }
     }
 
-    fn rewrite(&mut self, effects: &mut Vec<Effect>, index: Option<&TimerIndex>) {
-        let identity = |command: &Bytes| {
-            let key = index.and_then(|index| index.key(command));
-            key.map_or_else(|| Identity::Call(command.clone()), Identity::Values)
-        };
+    /// Records that a timer of the table has run, and so no longer exists.
+    pub(super) fn finish(&mut self, name: &[u8]) {
+        self.finished.insert(Bytes::copy_from_slice(name));
+    }
+
+    fn rewrite(&mut self, call: &Call, effects: &mut Vec<Effect>, index: Option<&TimerIndex>) {
+        let identity = |command: &Bytes| Identity::of(command, index);
+        if let Some(timer) = call.timer() {
+            let exists = |identity: &Identity| self.exists(identity, index);
+            timer_names::keep_existing_at_start(timer, effects, identity, exists);
+        }
         for effect in mem::take(effects) {
             match &effect {
                 Effect::Add { due, command } => {
@@ -142,6 +157,14 @@ impl<'a> EqualTimers<'a> {
             Identity::Call(call) => self.table.names_of(call),
         });
         names
+    }
+
+    fn exists(&self, identity: &Identity, index: Option<&TimerIndex>) -> bool {
+        let is_added = |name: &Bytes| self.changes(identity).any(|it| it.added.contains(name));
+        let names = self.names(identity, index);
+        names
+            .iter()
+            .any(|name| is_added(name) || !self.finished.contains(name))
     }
 
     /// Records a new timer, and returns a name that no other timer has.

@@ -135,6 +135,12 @@ impl<'a> EntryExecutor<'a> {
         self.equal_timers.keep();
     }
 
+    /// Like [`keep`](Self::keep), for the call of the timer with this name.
+    pub(super) fn keep_timer(&mut self, name: &[u8], call: Call) {
+        self.equal_timers.finish(name);
+        self.keep(call);
+    }
+
     /// Undoes the last call in place, or by dropping the instance, which is then rebuilt when next needed.
     pub(super) fn undo(&mut self) {
         self.spent.wasted += self.fuel;

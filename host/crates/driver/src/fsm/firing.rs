@@ -231,7 +231,7 @@ impl TimerExecution<'_> {
         }
         self.bytes += call.frame.len() + returned.iter().map(size).sum::<usize>();
         self.effects.fired.push(call.clone());
-        self.executor.keep(call);
+        self.executor.keep_timer(timer.0, call);
         self.draft.take(&returned);
         let effects = returned.first().map_or(&[][..], |result| &result.effects);
         let overdue = self.overdue.take(timer, effects);

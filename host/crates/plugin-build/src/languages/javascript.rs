@@ -66,6 +66,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/collector.js" = "javascript/coracle/collector.js"
         "coracle/commands.js" = "javascript/coracle/commands.js"
         "coracle/copies.js" = "javascript/coracle/copies.js"
+        "coracle/defaults.js" = "javascript/coracle/defaults.js"
         "coracle/described.js" = "javascript/coracle/described.js"
         "coracle/dispatch.js" = "javascript/coracle/dispatch.js"
         "coracle/effects.js" = "javascript/coracle/effects.js"

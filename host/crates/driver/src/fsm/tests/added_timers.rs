@@ -68,3 +68,32 @@ fn equal_timers_take_equal_space() {
     }
     assert_eq!(rig.timers().pending, 2);
 }
+
+#[test]
+fn a_start_neither_repeats_nor_postpones_nor_erases_a_timer() {
+    let mut rig = Rig::running(&with_methods(&[("hooks", "")]), None);
+    rig.monotonic = Some(0);
+    rig.fire(LATER);
+    let start = |rig: &mut Rig, steps: &str| {
+        rig.call(&[&format!("at 1 on_start x,{steps}")]);
+        rig.fire(2 * LATER);
+        rig.timers()
+    };
+    let far = 10 * LATER;
+    let first = start(&mut rig, &format!("also {far} note a,also 0 refuse"));
+    assert_eq!(first.pending, 2);
+    rig.fire(2 * LATER);
+    let before = rig.timers();
+    assert_eq!((before.pending, before.refused), (1, 1));
+
+    let later = format!("also {} note a", 2 * far);
+    assert_eq!(start(&mut rig, &format!("{later},also 0 refuse")), before);
+
+    let moved = start(&mut rig, &format!("cancel note a,{later}"));
+    assert!(moved.pending == 1 && moved.next > before.next);
+
+    // A timer that has run earlier in the same entry no longer exists.
+    rig.call(&["at 1 note b"]);
+    assert_eq!(start(&mut rig, &format!("also {far} note b")).pending, 2);
+    rig.assert_repeatable();
+}
