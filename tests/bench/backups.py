@@ -81,7 +81,7 @@ def times(node, rounds):
     pack, unpack = "tar --zstd -cf data.tzst data && sync data.tzst", "tar --zstd -xf data.tzst && sync data"
     pairs = {
         "coracle backup saved": pack,
-        "coracle restore saved --new-cluster new --nodes 3": unpack,
+        "coracle restore saved --new-cluster new --nodes 3 --base-port 7400": unpack,
         "coracle restore saved --fsm kv --as copy": unpack,
     }
     found = {line: [] for line in pairs}

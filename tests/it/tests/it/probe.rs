@@ -63,9 +63,11 @@ pub(crate) fn until(cluster: &Cluster, member: &str, wanted: &Value) {
     });
 }
 
+/// Watches one topic, or all of them if `topic` is empty.
 pub(crate) fn watch(cluster: &Cluster, nodes: &[u64], topic: &str, from: WatchFrom) -> Watch {
     let fsm = cluster.client_of(nodes).fsm("probe");
-    cluster.run(fsm.watch(&[topic], from)).unwrap()
+    let topics = Vec::from_iter(Some(topic).filter(|topic| !topic.is_empty()));
+    cluster.run(fsm.watch(&topics, from)).unwrap()
 }
 
 pub(crate) fn try_next(cluster: &Cluster, watch: &mut Watch) -> Result<FsmEvent, ClientError> {

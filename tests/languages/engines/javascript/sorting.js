@@ -65,7 +65,7 @@ export const SORTING = {
           const array = make();
           check(`${name}.${method} ${at}`, () => {
             const result = (array?.[method] ?? /** @type {any} */ ([])[method]).call(array, compare);
-            return [result === array, result.constructor.name, Object.entries(result)];
+            return [result === array, result instanceof List, Object.entries(result)];
           });
           check(`${name} afterwards`, () => Object.entries(array));
         }

@@ -456,6 +456,7 @@ fn state() -> DirectoryState {
         ownership: ownership::Ownership::default(),
         recoveries: recoveries::Recoveries::default(),
         fsm_tokens: fsm_tokens::FsmTokens::default(),
+        ended_schedule: None,
     }
 }
 

@@ -271,6 +271,7 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
     host_state
         .records()
         .for_each(|record| restored.restore(record));
+    assert!(host_state.take_discarded());
     assert_eq!(restored, host_state);
 }
 

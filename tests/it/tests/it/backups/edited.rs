@@ -36,7 +36,7 @@ fn it_is_refused_by_name_before_anything_changes() {
     let (saved, new) = (old.folder().join("saved"), Cluster::start(1));
     let at = saved.display();
     let lines = [
-        format!("restore {at} --new-cluster new"),
+        format!("restore {at} --new-cluster new --base-port 7400"),
         format!("restore {at}"),
     ];
     let refused = |words: &str| {
