@@ -1,6 +1,7 @@
 //! `coracle apply`: sends commands to an fsm.
 
 mod answers;
+mod journal;
 mod lines;
 mod options;
 pub(crate) mod source;

@@ -402,7 +402,8 @@ impl ContextsFile {
     }
 }
 
-fn file() -> Option<PathBuf> {
+/// Returns the path of the contexts file.
+pub(super) fn file() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let folder = || {
         let home = || Some(PathBuf::from(variable("HOME")?).join(".config"));

@@ -151,7 +151,12 @@ fn a_load_is_resumed_after_a_kill_and_stops_at_a_line_that_fails() {
         u8::from(session.ends_with('0'))
     );
     let (_, _, said) = finish(load(&cluster, &["--resume", &mistyped]), &chain(0..1));
-    assert!(said.contains("no such session"), "{said}");
+    assert!(said.contains("check the session"), "{said}");
+    let (code, _, said) = finish(load(&cluster, &["--resume", session]), &chain(1..6000));
+    assert!(
+        code == Some(2) && said.contains("does not begin with"),
+        "{said}"
+    );
     let shifted = load(&cluster, &["--resume", session, "--from-line", "3"]);
     assert_eq!(finish(shifted, "").0, Some(2));
 
@@ -420,6 +425,13 @@ fn a_load_is_resumed_neither_with_another_file_nor_after_a_restore() {
         summary["session"].as_str().unwrap()
     );
     assert_eq!(backups::json(&cluster, &resume)["earlier"], 5);
+
+    let mistyped = format!(
+        "{}{}",
+        &resume[..resume.len() - 1],
+        u8::from(resume.ends_with('0'))
+    );
+    has(&by(&cluster, TOKEN, &mistyped, 2), "no such session");
 
     write("put other 1\n".to_owned() + &chain(0..5));
     has(&by(&cluster, TOKEN, &resume, 2), "is not the file");

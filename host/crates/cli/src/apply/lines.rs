@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 use std::time::Instant;
@@ -15,7 +16,8 @@ use tokio::sync::mpsc;
 use super::super::progress::{Progress, Unit};
 use super::super::{Failure, console, display};
 use super::answers;
-use super::options::LoadOptions;
+use super::journal::{self, Journal};
+use super::options::{LoadOptions, ResumeToken};
 use super::source::{self, LineChunk};
 
 /// The statistics that are printed at the end of a load.
@@ -49,18 +51,36 @@ pub(super) async fn run(
     if let Some(token) = options.resume {
         token.check(client, fsm, input).await?;
     }
-    let (chunks, total) = source::open(file, lines)?;
+    let (mut chunks, total) = source::open(file, lines)?;
     let started = Instant::now();
     let session = client.session(fsm, options.session_options()).await?;
-    let name = session.id().map(|id| options.resume_token(id, input));
-    console::message(&match &name {
+    let mut name = session.id().map(|id| options.resume_token(id, input));
+    let mut message = match &name {
         Some(id) => format!("if this load is interrupted, continue with --resume {id}"),
         None => {
             "cannot open a session (there is a proxy, or a node runs an older release or has never \
              connected): sending one line at a time"
                 .into()
         }
-    });
+    };
+    let is_resumed = options.resume.is_some();
+    let has_journal = options
+        .resume
+        .map_or(input.is_none(), ResumeToken::has_journal);
+    let journaled = session.id().filter(|_| has_journal);
+    match journaled.map(|id| Journal::open(&journal::path(id)?, is_resumed)) {
+        None => {}
+        Some(Ok(journal)) => chunks = journal.guard(chunks),
+        Some(Err(error)) if is_resumed => {
+            return Err(Failure::usage(format!("cannot read the record of this load: {error}"))
+                .hint("check the session, and resume on the machine and as the user that began the load"));
+        }
+        Some(Err(error)) => {
+            name = None;
+            message = format!("cannot record this load, so it cannot be resumed: {error}");
+        }
+    }
+    console::message(&message);
     let unit = total.map_or(Unit::Commands, |_| Unit::Bytes);
     // A progress bar would be mixed up with the replies.
     let has_progress = !(options.answers && io::stdout().is_terminal());
@@ -75,6 +95,10 @@ pub(super) async fn run(
         },
     };
     let result = load.apply(session, chunks).await;
+    if let (Ok(()), Some(id)) = (&result, journaled) {
+        // A leftover journal is small and harmless.
+        let _ignored = journal::path(id).and_then(fs::remove_file);
+    }
     if let Some(progress) = &load.progress {
         progress.finish();
     }

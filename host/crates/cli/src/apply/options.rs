@@ -16,7 +16,7 @@ pub(super) struct LoadOptions {
     /// Read binary commands: give no meaning to a byte order mark, and accept input that resembles UTF-16 or an archive
     #[arg(long, conflicts_with = "command")]
     pub(super) verbatim: bool,
-    /// Resume an interrupted load with the same input, which is checked unless it came from a pipe
+    /// Resume an interrupted load with the same input; a load from a pipe must be resumed on the same machine
     #[arg(long, value_name = "SESSION", value_parser = parse_resume_token, conflicts_with = "command")]
     pub(super) resume: Option<ResumeToken>,
     /// Skip the lines before this line number
@@ -47,6 +47,11 @@ pub(super) struct ResumeToken {
 }
 
 impl ResumeToken {
+    /// Whether the load began with a pipe, and so has a [journal](super::journal).
+    pub(super) fn has_journal(self) -> bool {
+        self.input.is_none()
+    }
+
     /// Refuses to resume if the lines that the session has applied may not be those of the input, or are gone.
     pub(super) async fn check(
         self,
@@ -79,6 +84,7 @@ impl LoadOptions {
     /// Returns the value that `--resume` needs to continue this load.
     pub(super) fn resume_token(&self, session: SessionId, input: Option<u64>) -> String {
         let mode = if self.keep_going { "c" } else { "t" };
+        let input = self.resume.map_or(input, |token| token.input);
         let input = input.map_or_else(String::new, |digest| format!("{digest:016x}"));
         format!("{mode}{}.{input}-{session}", self.from_line)
     }
