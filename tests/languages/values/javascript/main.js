@@ -51,7 +51,8 @@ export default class Values {
     forward: { takes: { value: Sample, link: String } },
   };
   static timers = { ring: { takes: { value: Sample } }, answered: { takes: { value: Sample, answer: Answer } } };
-  static events = { "value/": Sample, refused: String };
+  // The result in an answer keeps the forms of the receiver's language.
+  static events = { "value/": Sample, "value/answer": Object, refused: String };
 
   rows = new Table(Integer, Sample);
 
