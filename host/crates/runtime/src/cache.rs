@@ -24,12 +24,12 @@ const MAX_FILES: usize = 1024;
 /// The maximum size of a cached file, which is several times the code of the largest component.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
-/// Identifies compiled code by its plugin, epoch and engine.
+/// Identifies compiled code by its plugin, epoch, engine and release.
 #[derive(Debug)]
 pub(crate) struct CacheKey {
     digest: [u8; 32],
     epoch: u32,
-    /// A hash of the engine's version, settings and target.
+    /// A hash of Coracle's version, and of the engine's version, settings and target.
     compatibility: u64,
 }
 
@@ -37,6 +37,8 @@ impl CacheKey {
     pub(crate) fn new(digest: [u8; 32], epoch: u32, engine: &wasmtime::Engine) -> Self {
         let mut hash = StableHash(Sha256::new());
         engine.precompile_compatibility_hash().hash(&mut hash);
+        // The code includes the host's instrumentation, which only the same release knows how to call.
+        env!("CARGO_PKG_VERSION").hash(&mut hash);
         Self {
             digest,
             epoch,
@@ -139,10 +141,7 @@ impl Cache {
         {
             eviction::touch(&file);
         }
-        // Pad with zeros to decode a file of an earlier release, which ends before the schema or the two library
-        // fields.
-        let padded = |_| postcard::from_bytes(&[code, &[0; 3]].concat());
-        Ok(postcard::from_bytes(code).or_else(padded).ok())
+        Ok(postcard::from_bytes(code).ok())
     }
 
     /// Removes what was compiled under this key, if there is such a file.

@@ -431,7 +431,7 @@ fn a_load_is_resumed_neither_with_another_file_nor_after_a_restore() {
         &resume[..resume.len() - 1],
         u8::from(resume.ends_with('0'))
     );
-    has(&by(&cluster, TOKEN, &mistyped, 2), "no such session");
+    has(&by(&cluster, TOKEN, &mistyped, 1), "no such session");
 
     write("put other 1\n".to_owned() + &chain(0..5));
     has(&by(&cluster, TOKEN, &resume, 2), "is not the file");
