@@ -175,8 +175,8 @@ test("a name that is slow is waited for, and one without an answer is not", asyn
     const dns = require("node:dns"), { lookup } = dns;
     dns.lookup = (host, ...rest) => host === "localhost" && setTimeout(lookup, 2500, "127.0.0.1", ...rest);
     const call = (host, timeoutMs) => {
-      const endpoints = "${node}".replace("127.0.0.1", host);
-      const client = new (require("coracle-client").Client)({ endpoints, timeoutMs });
+      const endpoints = "${node}".replace("127.0.0.1", host).replace("http://silent", "https://silent");
+      const client = new (require("coracle-client").Client)({ endpoints, timeoutMs, token: "${token}" });
       return client.fsm("probe").query("get", { key: "absent" }).catch((it) => it.code).then(console.log);
     };
     call("silent.invalid", 500).then(() => call("localhost", 30_000));`;
@@ -190,7 +190,8 @@ test("a name with several addresses says why none was reached", async () => {
       const endpoints = "http://localhost:" + gone.address().port;
       gone.close();
       require("node:dns").lookup = (host, options, then) => setImmediate(then, null, addresses);
-      new (require("coracle-client").Client)({ endpoints, timeoutMs: 500 }).listFsms().catch((it) => console.log(it.message));
+      new (require("coracle-client").Client)({ endpoints, timeoutMs: 500, token: "${token}" })
+        .listFsms().catch((it) => console.log(it.message));
     });`;
   assert.match(await printed("--eval", program), /cannot be reached: \S/);
 });
