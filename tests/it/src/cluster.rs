@@ -98,7 +98,16 @@ pub fn failpoints_binary() -> PathBuf {
 impl Cluster {
     /// Starts `count` nodes, and waits until each of them answers, and knows a leader and the members.
     pub fn start(count: u64) -> Self {
-        Self::start_with(count, "")
+        let cluster = Self::start_with(count, "");
+        // The leader records the members after its election.
+        for id in 1..=count {
+            eventually(&format!("n{id} to know the members"), || {
+                let list = cluster.run(cluster.client_of(&[id]).members());
+                let known = list.map_err(|error| error.to_string())?.members.len();
+                (known > 0).then_some(()).ok_or("it knows none".to_owned())
+            });
+        }
+        cluster
     }
 
     /// Starts three nodes that enable features only on first use, like the nodes of an upgraded cluster.
@@ -134,7 +143,8 @@ impl Cluster {
         Self::start_with(count, &format!("\n[fsm]\n{fuel}\n"))
     }
 
-    /// Like `start`, with lines added to every node's configuration file.
+    /// Like `start`, with lines added to every node's configuration file. It does not wait for the members, which a node
+    /// cannot record if these settings leave it no disk space.
     pub fn start_with(count: u64, settings: &str) -> Self {
         let mut cluster = Self::init(count);
         for node in &cluster.nodes {
@@ -143,14 +153,9 @@ impl Cluster {
         for id in 1..=count {
             cluster.start_node(id);
         }
-        // A majority can elect a leader before the last node listens, and the leader records the members afterwards.
+        // A majority can elect a leader before the last node listens.
         for id in 1..=count {
             cluster.wait_for_node(id);
-            eventually(&format!("n{id} to know the members"), || {
-                let list = cluster.run(cluster.client_of(&[id]).members());
-                let known = list.map_err(|error| error.to_string())?.members.len();
-                (known > 0).then_some(()).ok_or("it knows none".to_owned())
-            });
         }
         cluster
     }
