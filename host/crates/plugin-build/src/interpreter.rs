@@ -1,4 +1,4 @@
-//! Patches the CPython in a `componentize-py` component to free long object chains safely and to track its heap size.
+//! Patches a `componentize-py` component to free long object chains safely, to track its heap size, and not to leak.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +20,38 @@ pub(crate) fn patch_component(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
 
 fn patch_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
     let indexes = Indexes::of(module)?;
-    match changes(&indexes) {
+    match changes(&indexes).or_else(|| empty_allocations(&indexes)) {
         Some(functions) => patch_functions(module, &indexes, &functions),
         None => Ok(module.to_vec()),
     }
+}
+
+/// Returns patches that make an allocation of no bytes take no memory, or `None` if the module is not written in Rust.
+/// The bindings allocate a copy of each `bytes` object that Python passes to the host, and never free an empty one.
+fn empty_allocations(indexes: &Indexes<'_>) -> Option<BTreeMap<u32, FunctionPatch>> {
+    let allocate = code(|sink| {
+        let (size, alignment) = (0, 1);
+        sink.local_get(size).i32_eqz().if_(BlockType::Empty);
+        sink.local_get(alignment).return_().end();
+    });
+    let free = code(|sink| {
+        let size = 1;
+        sink.local_get(size).i32_eqz().if_(BlockType::Empty);
+        sink.return_().end();
+    });
+    let changes = [
+        ("__rustc::__rust_alloc", allocate),
+        ("__rustc::__rust_dealloc", free),
+    ];
+    let indexed = changes.map(|(name, before)| {
+        let patch = FunctionPatch {
+            before,
+            after: Vec::new(),
+            has_result: false,
+        };
+        Some((*indexes.named_functions.get(name)?, patch))
+    });
+    indexed.into_iter().collect()
 }
 
 /// Returns the patches by function index, or `None` if the module is not the interpreter. `coracle/collector.py` reads

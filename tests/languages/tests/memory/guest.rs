@@ -98,9 +98,10 @@ impl Guest {
     /// Runs the case once for each key.
     pub(super) fn run(&mut self, case: Case, keys: Range<u64>) {
         let batch = match case {
-            Case::Command(_) | Case::Effect(_) | Case::CommandReply | Case::CommandRefusal => {
+            Case::Command(_) | Case::Effect(_) | Case::CommandReply => {
                 BATCH_BYTES.div_ceil(self.text.len())
             }
+            // A refusal ends its batch, and the other cases have no batches.
             _ => 1,
         };
         for keys in Vec::from_iter(keys).chunks(batch) {
