@@ -17,8 +17,8 @@ macro_rules! mutants_with_rows {
                     => "check_name(name).map(|()| Table::new(self.tables.size() as u64))"
         GapHidesRow "gap-hides-row"
             "A scan jumps over a row that was written among deleted ones."
-            "host/crates/contract/src/rows.rs":
-                "self.gaps.fill(&storage_key); let row = Some(row);" => "let row = Some(row);"
+            "host/crates/contract/src/rows/gaps.rs":
+                "self.containing(storage_key).cloned()" => "None"
         RowsWithoutLimit "rows-without-limit"
             "Tables grow beyond their limit."
             "host/crates/contract/src/rows.rs":
