@@ -1,5 +1,6 @@
 //! Tests that Go states survive saving and restoring unchanged.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -69,6 +70,30 @@ fn random_states_go_through_export_restore_and_upgrade() {
     let typo = cluster.coracle(&["apply", "random", r#"{"seeds":1}"#]);
     let said = String::from_utf8_lossy(&typo.stderr);
     assert!(said.contains("malformed: seeds"), "{typo:?}");
+}
+
+#[test]
+fn generators_in_package_variables_differ_between_fsms_and_upgrades() {
+    let Some(project) = built("generators") else {
+        return;
+    };
+    let component = project.component().display().to_string();
+    let cluster = Cluster::start(3);
+    let draw = |fsm: &str| -> [i64; 2] {
+        let numbers = cluster.coracle_ok(&["apply", fsm, "draw"]);
+        serde_json::from_str(&numbers).expect(&numbers)
+    };
+    let mut drawn = Vec::new();
+    for fsm in ["first", "second"] {
+        cluster.coracle_ok(&["fsm", "create", fsm, &component]);
+        drawn.extend(draw(fsm));
+    }
+    cluster.coracle_ok(&["upgrade", "first", &component]);
+    drawn.extend(draw("first"));
+    let distinct = BTreeSet::from_iter(&drawn);
+    assert_eq!(distinct.len(), drawn.len(), "{drawn:?}");
+    // The chain covers the results, so it differs if a replica had other seeds.
+    cluster.converged_chain("first");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use coracle_contract::{Fault, Limits, MAX_SCHEMA_BYTES, Schema};
+use coracle_contract::{Environment, Fault, Limits, MAX_SCHEMA_BYTES, Schema};
 use wasmtime::component::{
     Component, ComponentExportIndex, ComponentType, Func, Instance as Bound, InstancePre, Lift,
     Resource,
@@ -23,6 +23,7 @@ use crate::inspect::{CALLER, MACHINE, METHODS, ROWS, STORE, VERSION5};
 use crate::libraries::Loaded;
 use crate::lines::Lines;
 use crate::log_limiter::{LogHandle, LogLimiter, Speaker};
+use crate::random::{CONSTANT, Call, Random};
 use crate::stage::StageError;
 use crate::store::{Data, Settings};
 use crate::timer_log::TimerLog;
@@ -157,8 +158,8 @@ pub(crate) struct Guest {
 
 /// What a new instance is created for.
 pub(crate) enum Purpose {
-    /// The guest will start from its initial memory.
-    Start,
+    /// The guest will start from its initial memory, in the entry with this environment.
+    Start(Environment),
     /// An image will replace its memories, which reuse these memories of a former instance.
     Fork(Vec<Memory>),
 }
@@ -221,8 +222,8 @@ impl Guest {
         Ok(self)
     }
 
-    /// Creates an instance in its own store, using part of the start fuel and a constant environment. `is_frozen`
-    /// reserves memory for images, if the plugin allows them.
+    /// Creates an instance in its own store, using part of the start fuel. `is_frozen` reserves memory for images, if
+    /// the plugin allows them.
     pub(crate) fn instantiate(
         &self,
         limits: &Limits,
@@ -259,7 +260,16 @@ impl Guest {
             .set_fuel(limits.start_fuel.saturating_sub(self.segments.bytes()))
             .map_err(|error| Fault::Host(format!("{error:#}")))?;
         let (reusable_memories, segments) = match purpose {
-            Purpose::Start => (Vec::new(), Some(&self.segments)),
+            Purpose::Start(entry) => {
+                // Start code seeds the generators of packages, which must differ between fsms and between upgrades.
+                // Only an imaged plugin can have that, because all its replicas start in the same entry.
+                if self.imports_version5 && self.globals.is_ok() {
+                    let data = store.data_mut();
+                    data.environment = entry;
+                    data.random = Random::new(&entry, Call::Instantiate, 0);
+                }
+                (Vec::new(), Some(&self.segments))
+            }
             Purpose::Fork(memories) => (memories, None),
         };
         let (bound, memories) =
@@ -310,7 +320,7 @@ impl Guest {
                 limits,
                 Settings::default(),
                 false,
-                Purpose::Start,
+                Purpose::Start(CONSTANT),
                 (None, false),
             )
             .map_err(|fault| StageError::of(fault, StageError::Instantiate))?;

@@ -109,15 +109,16 @@ impl Plugin {
         (slack, is_silent): (bool, bool),
     ) -> Result<Instance, Fault> {
         let tables = Tables::of(&self.guest, Some(rows), false)?;
+        let purpose = Purpose::Start(*environment);
         match source {
             None => {
-                let mut instance = self.instantiate(spec, (slack, is_silent), Purpose::Start)?;
+                let mut instance = self.instantiate(spec, (slack, is_silent), purpose)?;
                 instance.store.data_mut().tables = tables;
                 instance.init(environment)?;
                 Ok(instance)
             }
             Some(source) => with_source(source, |port| {
-                let mut instance = self.instantiate(spec, (slack, is_silent), Purpose::Start)?;
+                let mut instance = self.instantiate(spec, (slack, is_silent), purpose)?;
                 instance.store.data_mut().tables = tables;
                 instance.store.data_mut().source = Some(port);
                 let restored = instance.restore(environment);

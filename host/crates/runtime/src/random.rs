@@ -3,8 +3,8 @@
 use coracle_contract::{Draws, Environment};
 use sha2::{Digest as _, Sha256};
 
-/// The environment for instantiation and `describe`. Hash seeds are drawn there, and must not differ
-/// between an instance started at entry 1 and one restored at entry 1000.
+/// The environment for `describe`, and for the instantiation of logical plugins and those from before 0.5. Hash seeds
+/// are drawn there, and must not differ between an instance started at entry 1 and one restored at entry 1000.
 pub(crate) const CONSTANT: Environment = Environment {
     index: 0,
     time: 0,
