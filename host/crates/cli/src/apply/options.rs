@@ -1,7 +1,8 @@
 //! The options of `coracle apply --lines`, and the token that resumes an interrupted load.
 
 use clap::Args;
-use coracle_client::{Client, SessionId, SessionOptions};
+use coracle_client::{Client, FsmChange, SessionId, SessionOptions};
+use coracle_driver::directory::MAX_REVISIONS;
 
 use super::super::Failure;
 
@@ -66,18 +67,25 @@ impl ResumeToken {
             .hint("resume with the unchanged file, or start a new load with --from-line"));
         }
         let changes = client.history(fsm).await?.changes;
-        match changes
-            .iter()
-            .find(|change| change.kind == "restore" && change.index > self.session.since)
-        {
-            Some(restore) => Err(Failure::usage(format!(
-                "{fsm} was restored at index {}, after the interrupted load began",
-                restore.index
-            ))
-            .hint("check which lines the fsm has, and start a new load with --from-line")),
-            None => Ok(()),
-        }
+        possible_restore(&changes, self.session.since).map_or(Ok(()), |what| {
+            Err(
+                Failure::usage(format!("{fsm} {what}, after the interrupted load began"))
+                    .hint("check which lines the fsm has, and start a new load with --from-line"),
+            )
+        })
     }
+}
+
+/// Describes why an fsm with this history may have lost commands that it applied after the index `since`.
+fn possible_restore(changes: &[FsmChange], since: u64) -> Option<String> {
+    let mut later = changes.iter().filter(|change| change.index > since);
+    if later.clone().count() >= MAX_REVISIONS {
+        return Some(format!(
+            "has had at least {MAX_REVISIONS} upgrades, rollbacks or restores"
+        ));
+    }
+    let restore = later.find(|change| change.kind == "restore")?;
+    Some(format!("was restored at index {}", restore.index))
 }
 
 impl LoadOptions {
@@ -141,4 +149,26 @@ fn parse_resume_token(name: &str) -> Result<ResumeToken, &'static str> {
     parse().ok_or(
         "pass the session that the load printed, to the release of `coracle` that began the load",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_that_does_not_reach_back_to_the_load_may_hide_a_restore() {
+        let change = |index, kind: &str| {
+            let mut change = FsmChange::default();
+            (change.index, change.kind) = (index, kind.into());
+            change
+        };
+        let mut changes = vec![change(10, "restore")];
+        changes.extend((11..).take(MAX_REVISIONS).map(|at| change(at, "upgrade")));
+        let (with_restore, without_restore) = (&changes[..MAX_REVISIONS], &changes[1..]);
+
+        assert_eq!(possible_restore(with_restore, 10), None);
+        assert!(possible_restore(&changes[..2], 9).is_some_and(|why| why.contains("index 10")));
+        assert!(possible_restore(without_restore, 9).is_some());
+        assert_eq!(possible_restore(without_restore, 11), None);
+    }
 }
