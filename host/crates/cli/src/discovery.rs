@@ -190,6 +190,11 @@ fn safe_endpoints(
             true => has_authority,
             false => is_this_machine && is_loopback(&member.http) && is_loopback(&member.quic),
         };
+        // The port serves both HTTP and HTTPS, and only TLS proves who listens on it, so keep TLS if the user chose it.
+        let endpoint = match asked.is_https() {
+            true => member.http.replacen("http:", "https:", 1).parse().ok()?,
+            false => endpoint,
+        };
         is_usable.then_some((member.node, endpoint))
     });
     members.collect()
@@ -243,5 +248,10 @@ mod tests {
         assert_eq!(found("http://127.0.0.1:11", false), [1, 2]);
         assert_eq!(found("https://proxy:11", true), [4]);
         assert_eq!(found("http://127.0.0.1:8000", true), [4], "a tunnel");
+
+        let over_tls = "https://localhost:11".parse().expect("an endpoint");
+        let members = safe_endpoints(&list, &over_tls, true);
+        let uses_tls = Vec::from_iter(members.iter().map(|(_, endpoint)| endpoint.is_https()));
+        assert_eq!(uses_tls, [true; 3]);
     }
 }
