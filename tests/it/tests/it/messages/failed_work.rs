@@ -72,6 +72,13 @@ fn a_failed_message_outlives_its_leader_and_its_receiver_and_is_delivered_on_req
     }
     by(&cluster, TOKEN, "failed drop bank", 2);
     ok(&cluster, &format!("failed drop bank --id {}", first.id));
+    for verb in ["drop", "retry"] {
+        let line = format!("failed {verb} bank --id {}", first.id);
+        has(
+            &by(&cluster, TOKEN, &line, 1),
+            "has no failed work with the id",
+        );
+    }
     has(
         &said(&cluster, "failed list bank --limit 1").0,
         "there are 2 items",
