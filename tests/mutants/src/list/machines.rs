@@ -16,7 +16,8 @@ macro_rules! mutants_with_machines {
         DedupTooEarly "dedup-too-early"
             "Keys are forgotten after two commands."
             "host/crates/driver/src/fsm/keys.rs":
-                "Overflow::Forget => SESSION_COMMANDS," => "Overflow::Forget => 2,"
+                "self.order.len() > capacity"
+                    => "self.order.len() > if matches!(overflow, Overflow::Forget) { 2 } else { capacity }"
         SessionsExpireLocally "sessions-expire-locally"
             "Keys are forgotten when this node happens to be idle."
             "host/crates/driver/src/fsm/applier.rs":
