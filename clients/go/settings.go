@@ -57,6 +57,10 @@ func findSettings(given Options) (found settings, err error) {
 		return found, settingsError("invalid timeout %v: expected a positive duration", given.Timeout)
 	}
 	givenToken := cmp.Or(given.Token, variable("CORACLE_TOKEN"))
+	// A variable that is empty by mistake must not fall back to the context, whose token may be that of an admin.
+	if _, isSet := os.LookupEnv("CORACLE_TOKEN"); isSet && givenToken == "" {
+		return found, settingsError("CORACLE_TOKEN is empty; set it to a token, or unset it")
+	}
 	token := trimmed(cmp.Or(givenToken, saved.Token))
 	found.token = func() string { return token }
 	if strings.ContainsFunc(token, func(r rune) bool { return r < '!' || r > '~' }) {

@@ -50,6 +50,12 @@ def is_loopback(url: str) -> bool:
 def find(
     endpoints: str | Sequence[str] | None, token: str | None, ca: str | os.PathLike[str] | None, name: str | None
 ) -> Settings:
+    # A value that is empty by mistake must not fall back to the context, whose token may be that of an admin.
+    for option, value in ("endpoints", endpoints), ("token", token), ("context", name):
+        if value is not None and not value:
+            raise _settings_error(f"`{option}` is empty; pass a value, or None to use the default")
+    if token is None and "CORACLE_TOKEN" in os.environ and not _variable("CORACLE_TOKEN"):
+        raise _settings_error("CORACLE_TOKEN is empty; set it to a token, or unset it")
     file = _file()
     context = _context(file, name or _variable("CORACLE_CONTEXT"))
     saved_urls = _urls(context["endpoints"] + _members(file, context)) if file and context else []

@@ -84,6 +84,13 @@ export function findSettings(options: Options): Settings {
   // Modules are loaded with `getBuiltinModule`, so that browser bundlers see no Node.js imports.
   const isNode = typeof globalThis.process?.getBuiltinModule === "function";
   const variable = (name: string) => (isNode ? trimmed(process.env[name]) : "");
+  // A value that is empty by mistake must not fall back to the context, whose token may be that of an admin.
+  for (const option of ["endpoints", "token", "context"] as const) {
+    if (options[option]?.length === 0) throw settingsError(`the option \`${option}\` is empty; set a value, or omit it`);
+  }
+  if (isNode && !options.token && process.env.CORACLE_TOKEN !== undefined && !variable("CORACLE_TOKEN")) {
+    throw settingsError("CORACLE_TOKEN is empty; set it to a token, or unset it");
+  }
   const context = isNode ? findContext(options.context || variable("CORACLE_CONTEXT")) : {};
   const given = options.endpoints?.length ? options.endpoints : variable("CORACLE_ENDPOINTS");
   const urls = given || context.endpoints || (isNode ? DEFAULT_ENDPOINT : undefined);

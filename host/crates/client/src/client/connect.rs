@@ -107,6 +107,11 @@ impl ClientBuilder {
         }
         let mut builder = Client::builder(endpoints);
         let token = variable("CORACLE_TOKEN");
+        // A variable that is empty by mistake must not fall back to the context, whose token may be that of an admin.
+        if token.is_none() && env::var_os("CORACLE_TOKEN").is_some() {
+            let remedy = "CORACLE_TOKEN is empty: set it to a token, or unset it";
+            return Err(config_error(remedy.into()));
+        }
         builder.token_source = token.is_none().then_some(TokenSource {
             context: context.name,
             endpoints: known,
