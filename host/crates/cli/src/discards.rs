@@ -80,6 +80,6 @@ fn link_phrase(name: &str, direction: &str, other_end: Option<&str>) -> String {
     printable(&format!("link {name}{other_end}")).into_owned()
 }
 
-async fn answer<T>(request: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
+pub(super) async fn answer<T>(request: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
     timeout(ANSWER_TIMEOUT, request).await.ok()?.ok()
 }

@@ -3,6 +3,7 @@
 pub(crate) mod awaiting;
 mod cuts;
 mod dependencies;
+mod fsm_identity;
 pub(crate) mod links;
 mod missing;
 mod new_cluster;

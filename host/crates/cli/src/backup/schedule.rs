@@ -12,6 +12,7 @@ use crate::times::{format_timestamp, lifetime, span};
 use crate::{Failure, Global, conditional, console};
 
 const DEFAULT_KEEP: u32 = 7;
+const DEFAULT_EVERY_SECONDS: u64 = 24 * 60 * 60;
 
 #[derive(Debug, Args)]
 #[command(
@@ -32,10 +33,10 @@ Examples:
 pub(super) struct Schedule {
     /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     location: Option<String>,
-    /// The interval between backups
-    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = lifetime)]
+    /// The interval between backups [default: 1d, or the current setting if it is shorter]
+    #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     #[arg(conflicts_with_all = ["now", "off"])]
-    every: Duration,
+    every: Option<Duration>,
     /// The number of scheduled backups to keep [default: 7, or the current setting if it is higher]
     #[arg(long, value_name = "N", conflicts_with_all = ["now", "off"])]
     keep: Option<NonZeroU32>,
@@ -51,7 +52,7 @@ pub(super) struct Schedule {
     /// Run the scheduled backup now
     #[arg(long)]
     now: bool,
-    /// Disable the schedule; existing backups are kept, and the next schedule inherits the key and --keep
+    /// Disable the schedule; existing backups are kept, and the next schedule inherits the key, --every and --keep
     #[arg(long)]
     off: bool,
 }
@@ -75,26 +76,29 @@ impl Schedule {
     }
 
     async fn set(&self, client: &Client, to: &str) -> Result<BackupStatus, Failure> {
-        let schedule = |keep| {
-            let mut schedule = BackupSchedule::new(to, self.every.as_secs(), keep);
+        let schedule = |present: Option<BackupSchedule>| {
+            // An omitted flag must not weaken the present schedule. The first run starts immediately, and prunes.
+            let (every, keep) = present.map_or((u64::MAX, 0), |it| (it.every_seconds, it.keep));
+            let mut schedule = BackupSchedule::new(
+                to,
+                self.every
+                    .map_or(every.min(DEFAULT_EVERY_SECONDS), |every| every.as_secs()),
+                self.keep.map_or(keep.max(DEFAULT_KEEP), NonZeroU32::get),
+            );
             schedule.key_file.clone_from(&self.key);
             schedule.no_encryption = self.no_encryption;
             schedule.verify_every_seconds = self.verify_every.map(|interval| interval.as_secs());
             schedule
         };
-        if let Some(keep) = self.keep {
-            return Ok(client.set_backup_schedule(&schedule(keep.get())).await?);
+        if self.keep.is_some() && self.every.is_some() {
+            return Ok(client.set_backup_schedule(&schedule(None)).await?);
         }
-        // The first run starts immediately and prunes, so a forgotten `--keep` must not lower the retention.
         conditional::retry(async || {
             let status = client.backup_status().await?;
             let expected = Expected::backup_schedule(&status);
-            let keep = status
-                .schedule
-                .or(status.ended_schedule)
-                .map_or(DEFAULT_KEEP, |present| present.keep.max(DEFAULT_KEEP));
+            let present = status.schedule.or(status.ended_schedule);
             Ok(client
-                .set_backup_schedule_if(&schedule(keep), expected)
+                .set_backup_schedule_if(&schedule(present), expected)
                 .await)
         })
         .await

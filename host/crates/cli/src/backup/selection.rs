@@ -76,11 +76,12 @@ impl BackupSelector {
     pub(crate) async fn open(&self, target: Option<&Client>) -> Result<Saved, Failure> {
         let (contents, wanted) = (self.place.contents().await?, self.wanted());
         let chosen = contents.choose(&wanted)?;
-        if let Some(client) = target.filter(|_| contents.is_a_successors(chosen, &wanted)) {
-            contents.check_target(
-                chosen,
-                &client.backup_inventory(&BackupOf::default()).await?,
-            )?;
+        if contents.is_a_successors(chosen, &wanted) {
+            let inventory = match target {
+                Some(client) => Some(client.backup_inventory(&BackupOf::default()).await?),
+                None => None,
+            };
+            contents.check_target(chosen, inventory.as_ref())?;
         }
         Ok(self.among(&contents).await?)
     }

@@ -76,6 +76,10 @@ fn newest_copy_hint(contents: &Contents, cluster: Option<&str>, name: &str) -> S
         sound => sound,
     };
     match newest {
+        // The newest copy may be that of a drill, which a hint must not recommend.
+        Ok(Some(backup)) if cluster.is_none() && contents.check_target(backup, None).is_err() => {
+            "`coracle backup list` shows the clusters: choose one with --cluster".to_owned()
+        }
         Ok(Some(backup)) => format!(
             "restore the newest copy of {name} with `--id {} --fsm {name}`",
             backup.listing.id

@@ -15,7 +15,7 @@ use super::dependencies::Dependencies;
 use super::plan::{Job, Planner, Step};
 use super::tenant_identity::TenantIds;
 use super::upload::Uploads;
-use super::{links, operation};
+use super::{fsm_identity, links, operation};
 use crate::discards::Discards;
 use crate::failure::Exit;
 use crate::progress::{Progress, Unit};
@@ -61,6 +61,10 @@ impl Options {
             replace,
         };
         let (mut jobs, mut failures) = planner.plan().await?;
+        // `--as` confirms that the present owner of the name may receive the data.
+        if new_name.is_none() {
+            fsm_identity::check(client, saved, &jobs).await?;
+        }
         let is_done = jobs.iter().all(|job| job.result == Step::Kept)
             && self.links_to_resume(client, saved, &jobs).await?.is_empty();
         if is_done && !jobs.is_empty() {

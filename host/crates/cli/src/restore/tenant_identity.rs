@@ -95,7 +95,7 @@ async fn compare_tenant_ids(
 }
 
 /// Fetches the inventory of a tenant, or else of the token's scope. Returns `None` if it is missing or forbidden.
-async fn fetch_inventory(
+pub(super) async fn fetch_inventory(
     client: &Client,
     tenant: Option<&str>,
 ) -> Result<Option<Inventory>, Failure> {

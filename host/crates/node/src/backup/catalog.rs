@@ -100,28 +100,29 @@ impl Contents {
             && !self.catalog.ancestors(&chosen.owner).is_empty()
     }
 
-    /// Refuses to restore a successor's backup into its ancestor. The ancestor still runs, so the successor was a
-    /// drill.
+    /// Refuses a successor's backup as the default if an ancestor has backups here too, because the successor may have
+    /// been a drill. It is the default only for the successor itself and its descendants. `target` is `None` for a new
+    /// cluster.
     pub fn check_target(
         &self,
         chosen: &OwnedBackup,
-        target: &Inventory,
+        target: Option<&Inventory>,
     ) -> Result<(), BackupError> {
-        let lineage = target.lineage.as_ref().map(lineage_of);
-        let target_identity = Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index);
-        // The target may have got its lineage since its last backup.
-        let was_first = lineage.is_none_or(|lineage| lineage.ancestors.is_empty());
-        let before = Catalog::identity_of(&target.cluster, None, target.index);
-        let mut ancestors = self.catalog.ancestors(&chosen.owner).into_iter();
-        match ancestors.find(|(ancestor, _)| {
-            *ancestor == target_identity || (was_first && *ancestor == before)
-        }) {
-            Some((ancestor, _)) => {
-                let both = self.catalog.of(&ancestor).take(1).chain([chosen]);
-                Err(self.refuse(&DivergedBackups(both.collect())))
-            }
-            None => Ok(()),
+        let continues_chosen = target.is_some_and(|target| {
+            let lineage = target.lineage.as_ref().map(lineage_of);
+            let mut partings = lineage.iter().flat_map(|lineage| &lineage.ancestors);
+            let Identity { cluster, born } = &chosen.owner;
+            Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index) == chosen.owner
+                || partings.any(|parting| (&parting.cluster, &parting.born) == (cluster, born))
+        });
+        let ancestors = self.catalog.ancestors(&chosen.owner).into_iter();
+        let mut rivals =
+            Vec::from_iter(ancestors.filter_map(|(it, _)| self.catalog.of(&it).next()));
+        if continues_chosen || rivals.is_empty() {
+            return Ok(());
         }
+        rivals.push(chosen);
+        Err(self.refuse(&DivergedBackups(rivals)))
     }
 
     /// Returns a hint that suggests an alternative to an unusable backup.

@@ -21,10 +21,11 @@ fn a_drill_prunes_only_its_own_and_is_taken_only_while_its_ancestor_is_silent() 
     let its = run_once(&drill, "--now").backup.unwrap();
     assert_eq!(listed(&real, "saved"), [first, its.clone()]);
     assert_eq!(json(&real, "backup verify saved")["id"], its);
-    has(
-        &by(&real, TOKEN, "restore saved --fsm kv --as back", 1),
-        "different clusters",
-    );
+    for target in ["--fsm kv --as back", "--new-cluster next --hosts next.test"] {
+        let refusal = by(&real, TOKEN, &format!("restore saved {target}"), 1);
+        has(&refusal, "different clusters");
+        assert!(!refusal.contains(&format!("--id {its}")), "{refusal}");
+    }
     ok(&drill, &format!("restore {place} --fsm kv --as back"));
     assert_eq!(ok(&drill, "query back get who"), "drill");
 
@@ -86,4 +87,25 @@ fn a_drill_leaves_the_context_of_a_cluster_that_was_restored_before() {
     for (host, count) in [("real.test", 1), ("drill.test", 2)] {
         assert_eq!(contexts.matches(host).count(), count, "{contexts}");
     }
+}
+
+#[test]
+fn a_later_fsm_with_the_same_name_gets_the_saved_data_only_on_request() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "apply kv put who ann");
+    ok(&cluster, "backup saved");
+    ok(&cluster, "fsm remove kv");
+    // The restored fsm is still the saved one, although it has another group.
+    ok(&cluster, "restore saved");
+    ok(&cluster, "restore saved --replace");
+
+    ok(&cluster, "fsm remove kv");
+    cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "apply kv put who bob");
+    let refusal = by(&cluster, TOKEN, "restore saved --replace", 1);
+    has(&refusal, "--fsm kv --as kv --replace");
+    assert_eq!(ok(&cluster, "query kv get who"), "bob");
+    ok(&cluster, "restore saved --fsm kv --as kv --replace");
+    assert_eq!(ok(&cluster, "query kv get who"), "ann");
 }

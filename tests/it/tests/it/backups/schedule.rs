@@ -158,6 +158,7 @@ fn setting_the_schedule_again_keeps_its_key() {
         (&again["key_file"], &again["keep"]),
         (&key.clone().into(), &50.into())
     );
+    assert_eq!(again["every_seconds"], 2 * 60 * 60);
     let put =
         |body: serde_json::Value| http(&cluster, 1, "PUT /v1/backups/schedule", &body.to_string());
     let mut body =
