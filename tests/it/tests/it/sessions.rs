@@ -440,3 +440,15 @@ fn a_load_is_resumed_neither_with_another_file_nor_after_a_restore() {
     ok(&cluster, "snapshot restore kv empty");
     has(&by(&cluster, TOKEN, &resume, 2), "was restored");
 }
+
+#[test]
+fn a_load_fails_if_a_restore_discards_some_of_its_lines() {
+    let cluster = with_kv(1);
+    ok(&cluster, "snapshot save kv empty");
+    let mut running = load(&cluster, &[]);
+    feed(&mut running, "put n 5\n");
+    reaches(&cluster, 5);
+    ok(&cluster, "snapshot restore kv empty");
+    let (code, _, said) = finish(running, "put other 1\n");
+    assert!(code == Some(1) && said.contains("was restored"), "{said}");
+}

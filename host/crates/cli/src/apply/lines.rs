@@ -17,7 +17,7 @@ use super::super::progress::{Progress, Unit};
 use super::super::{Failure, console, display};
 use super::answers;
 use super::journal::{self, Journal};
-use super::options::{LoadOptions, ResumeToken};
+use super::options::{LoadOptions, ResumeToken, possible_restore};
 use super::source::{self, LineChunk};
 
 /// The statistics that are printed at the end of a load.
@@ -94,7 +94,12 @@ pub(super) async fn run(
             ..Summary::default()
         },
     };
+    let since = session.id().map(|id| id.since);
     let result = load.apply(session, chunks).await;
+    let result = match result {
+        Ok(()) => check_not_restored(client, fsm, since).await,
+        failed => failed,
+    };
     if let (Ok(()), Some(id)) = (&result, journaled) {
         // A leftover journal is small and harmless.
         let _ignored = journal::path(id).and_then(fs::remove_file);
@@ -104,6 +109,20 @@ pub(super) async fn run(
     }
     load.summary.print(started, json, options.answers)?;
     result
+}
+
+/// Fails if a restore has discarded a part of the load that began at the index `since`.
+async fn check_not_restored(client: &Client, fsm: &str, since: Option<u64>) -> Result<(), Failure> {
+    // If the node no longer answers, the load's own result is all that is known.
+    let history = client.stale_history(fsm).await.ok();
+    let restore = history.zip(since);
+    let restore = restore.and_then(|(history, since)| possible_restore(&history.changes, since));
+    restore.map_or(Ok(()), |what| {
+        Err(Failure::other(format!(
+            "{fsm} {what} during the load, so it may lack lines that were applied"
+        ))
+        .hint("check which lines the fsm has, and load the others again"))
+    })
 }
 
 impl Summary {

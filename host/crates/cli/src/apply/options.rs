@@ -77,7 +77,7 @@ impl ResumeToken {
 }
 
 /// Describes why an fsm with this history may have lost commands that it applied after the index `since`.
-fn possible_restore(changes: &[FsmChange], since: u64) -> Option<String> {
+pub(super) fn possible_restore(changes: &[FsmChange], since: u64) -> Option<String> {
     let mut later = changes.iter().filter(|change| change.index > since);
     if later.clone().count() >= MAX_REVISIONS {
         return Some(format!(
