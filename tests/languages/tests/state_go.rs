@@ -84,10 +84,13 @@ fn generators_in_package_variables_differ_between_fsms_and_upgrades() {
         serde_json::from_str(&numbers).expect(&numbers)
     };
     let mut drawn = Vec::new();
-    for fsm in ["first", "second"] {
-        cluster.coracle_ok(&["fsm", "create", fsm, &component]);
-        drawn.extend(draw(fsm));
-    }
+    let names = ["first", "b", "c", "d", "e", "f", "g", "h"];
+    let list = cluster.folder().join("names.txt");
+    fs::write(&list, names.join("\n")).expect("a file");
+    let list = list.display().to_string();
+    // Some of these start in the same millisecond.
+    cluster.coracle_ok(&["fsm", "create-many", &list, &component]);
+    drawn.extend(names.into_iter().flat_map(draw));
     cluster.coracle_ok(&["upgrade", "first", &component]);
     drawn.extend(draw("first"));
     let distinct = BTreeSet::from_iter(&drawn);

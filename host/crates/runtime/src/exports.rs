@@ -265,7 +265,7 @@ impl Guest {
                 // Only an imaged plugin can have that, because all its replicas start in the same entry.
                 if self.imports_version5 && self.globals.is_ok() {
                     let data = store.data_mut();
-                    data.environment = entry;
+                    data.environment = with_distinct_time(entry);
                     data.random = Random::new(&entry, Call::Instantiate, 0);
                 }
                 (Vec::new(), Some(&self.segments))
@@ -346,6 +346,15 @@ impl Guest {
             }
         }
     }
+}
+
+/// Moves the time back by a random part of a millisecond. Generators are often seeded with the time, and many fsms can
+/// start within one step of the log's clock. Part of the semantics.
+fn with_distinct_time(entry: Environment) -> Environment {
+    let [a, b, c, d, ..] = entry.seed;
+    let nanoseconds = u32::from_le_bytes([a, b, c, d]) % 1_000_000;
+    let time = entry.time.saturating_sub(nanoseconds.into());
+    Environment { time, ..entry }
 }
 
 /// Converts a byte limit into the engine's copy budget for one call.
