@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::{Decode, Encode, Environment, StateMachine};
+use crate::{Decode, Encode, Environment, StateMachine, generators};
 
 const OK: u8 = 0;
 const REFUSED: u8 = 1;
@@ -28,6 +28,7 @@ pub fn apply_frame<M: StateMachine>(
     let mut outcomes = Vec::with_capacity(4 + count * (OUTCOME_HEADER + 8));
     outcomes.extend_from_slice(&frame[..4]);
     for command in commands {
+        generators::seed();
         let start = outcomes.len();
         outcomes.extend_from_slice(&[OK, 0, 0, 0, 0]);
         let outcome = M::Format::decode(command)
@@ -45,6 +46,7 @@ pub fn query<M: StateMachine>(
     environment: &Environment,
     request: &[u8],
 ) -> Result<Vec<u8>, Vec<u8>> {
+    generators::seed();
     let outcome = M::Format::decode(request)
         .map_or_else(|why| Err(why.into()), |q| machine.query(environment, q));
     let mut answer = Vec::new();

@@ -99,6 +99,7 @@ mod error; // errors of init, snapshot and restore
 mod export; // the `export!` macro
 mod format; // encodings of commands and results
 mod frame; // batches of commands
+mod generators; // seeds the generators of other crates
 mod json; // lossless JSON
 mod machine; // the `StateMachine` trait
 pub mod messages;

@@ -1,5 +1,6 @@
 //! States of Rust in a cluster, and beside other crates. The quick tests are those of `coracle-guest`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -91,4 +92,37 @@ fn types_of_other_crates_work() {
     cargo.env("CARGO_TARGET_DIR", target.join("languages"));
 
     succeed(cargo.output().expect("cargo runs"));
+}
+
+#[test]
+fn global_generators_never_repeat_and_an_overflow_fails_its_call() {
+    let Some(project) = project("dealer", "generators.rs") else {
+        return;
+    };
+    let crates = r#"[dependencies]
+        fastrand = "2"
+        old = { package = "rand", version = "0.8" }
+        rand = "0.9"
+        new = { package = "rand", version = "0.10" }"#;
+    project.edit("Cargo.toml", "[dependencies]", crates);
+    let component = build(&project);
+    let cluster = Cluster::start(1);
+    cluster.coracle_ok(&["fsm", "create", "dealer", &component]);
+    let call = |method: &str| -> [u64; 4] {
+        let numbers = cluster.coracle_ok(&["call", "dealer", method]);
+        serde_json::from_str(&numbers).expect(&numbers)
+    };
+    let backups = cluster.folder().join("backups").display().to_string();
+    let mut drawn = Vec::from(call("draw"));
+    cluster.coracle_ok(&["backup", &backups]);
+    drawn.extend(["peek", "peek", "draw"].into_iter().flat_map(call));
+    cluster.coracle_ok(&["restore", &backups, "--fsm", "dealer", "--replace"]);
+    drawn.extend(call("draw"));
+    let distinct = BTreeSet::from_iter(&drawn);
+    assert_eq!(distinct.len(), drawn.len(), "{drawn:?}");
+
+    let overdrawn = cluster.coracle(&["call", "dealer", "withdraw", "amount=1"]);
+    assert_eq!(overdrawn.status.code(), Some(9), "{overdrawn:?}");
+    let balance = cluster.coracle_ok(&["call", "dealer", "withdraw", "amount=0"]);
+    assert_eq!(balance.trim_end(), "0");
 }

@@ -7,7 +7,7 @@ use super::context::check_topic;
 use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
 use crate::table::convert;
 use crate::table::fields::finish;
-use crate::{BadFrame, commands};
+use crate::{BadFrame, commands, generators};
 
 pub(super) const OK: u8 = 0;
 pub(super) const REFUSED: u8 = 1;
@@ -34,6 +34,7 @@ pub(crate) fn apply_frame<M: Methods>(
     out.extend_from_slice(&[0; 4]);
     context.position = 0;
     for command in commands {
+        generators::seed();
         let start = out.len();
         out.push(OK);
         let status = sized(&mut out, |out| apply(machine, context, command, out));
@@ -108,6 +109,7 @@ pub(crate) fn query<M: Methods>(
     context: &Context,
     request: &[u8],
 ) -> Result<Vec<u8>, String> {
+    generators::seed();
     let mut answer = Vec::new();
     let ran = split::<M>(request, &[Kind::Query]).and_then(|(method, arguments)| {
         let mut call = Call::new(&method.signature, arguments);

@@ -1,7 +1,8 @@
 //! Builds Rust plugins.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
@@ -11,6 +12,15 @@ use crate::tool::Tool;
 use crate::{BuildError, Language, reproducible};
 
 const TARGET: &str = "wasm32-wasip2";
+
+/// The crates with a global generator: the start of a line of `cargo tree`, the crate's feature that enables the
+/// generator, and the SDK's feature that seeds it.
+const GENERATORS: [(&str, &str, &str); 4] = [
+    ("fastrand v2.", "std", "seed-fastrand"),
+    ("rand v0.8.", "std_rng", "seed-rand08"),
+    ("rand v0.9.", "thread_rng", "seed-rand09"),
+    ("rand v0.10.", "thread_rng", "seed-rand010"),
+];
 
 static CARGO: Tool = Tool {
     name: "cargo",
@@ -65,6 +75,7 @@ pub(crate) const RUST: Language = Language {
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
         "testing/exact.rs" "testing/timer_keys.rs" "table/unwritten.rs" "table/index_source.rs"
         "methods/timer_names.rs" "messages.rs" "testing/network.rs" "testing/queues.rs" "testing/upgrade.rs"
+        "generators.rs"
     ),
     tools: &[&CARGO, &WASM],
     build,
@@ -76,6 +87,7 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     cargo.args(["build", "--lib", "--target", TARGET]);
     // The output path depends on Cargo's configuration, so read it from Cargo's messages.
     cargo.arg("--message-format=json-render-diagnostics");
+    cargo.args(["--features", &seeding_features(folder)?.join(",")]);
     if quick {
         // The dev profile is incremental, and light optimization makes the plugin fast enough for development.
         cargo.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
@@ -83,13 +95,35 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     } else {
         reproducible::cargo::configure(&mut cargo, folder)?;
     }
+    let file = run(&mut cargo)?.lines().rev().find_map(component);
+    finished(&file.ok_or(BuildError::NoLibrary)?)
+}
+
+/// Returns the SDK's features that seed the global generators among the plugin's dependencies.
+fn seeding_features(folder: &Path) -> Result<Vec<String>, BuildError> {
+    let mut cargo = CARGO.command(folder)?;
+    cargo.args(["tree", "--target", TARGET, "--edges=normal,no-proc-macro"]);
+    cargo.args(["--prefix=none", "--format={p} {f}", "--color=never"]);
+    let packages = run(&mut cargo)?;
+    // An SDK from before 0.5 has none of these features.
+    let sdk = fs::read_to_string(folder.join("coracle-guest/Cargo.toml")).unwrap_or_default();
+    let needed = GENERATORS.iter().filter(|(package, enabled, feature)| {
+        let has_generator = |line: &str| {
+            line.starts_with(package) && line.split([' ', ',']).any(|word| word == *enabled)
+        };
+        sdk.contains(feature) && packages.lines().any(has_generator)
+    });
+    let features = needed.map(|(.., feature)| format!("coracle-guest/{feature}"));
+    Ok(features.collect())
+}
+
+/// Runs Cargo, which prints its own errors, and returns its standard output.
+fn run(cargo: &mut Command) -> Result<String, BuildError> {
     let output = cargo.stderr(Stdio::inherit()).output().ok();
     let output = output.filter(|output| output.status.success());
     let program = CARGO.name;
-    let messages = output.ok_or(BuildError::Failed { program })?.stdout;
-    let messages = String::from_utf8_lossy(&messages);
-    let file = messages.lines().rev().find_map(component);
-    finished(&file.ok_or(BuildError::NoLibrary)?)
+    let printed = output.ok_or(BuildError::Failed { program })?.stdout;
+    Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
 /// Returns the `.wasm` artifact in one of Cargo's JSON messages.

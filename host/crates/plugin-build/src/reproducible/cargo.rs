@@ -31,6 +31,8 @@ pub(crate) fn configure(cargo: &mut Command, project: &Path) -> Result<(), Build
     cargo.args([
         "--profile=coracle",
         "--config=profile.coracle.inherits='release'",
+        // An overflow fails the call, as in unit tests. Otherwise it would wrap around and be stored.
+        "--config=profile.coracle.overflow-checks=true",
     ]);
     Ok(())
 }
