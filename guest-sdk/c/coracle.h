@@ -821,6 +821,11 @@ static void coracle_print_call(FILE *file, const char *name, const json *argumen
 }
 
 void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments) {
+    // Such a time is in 1970, so the timer would fire at once.
+    uint64_t now = coracle_get_time();
+    if (nanoseconds >= now / 2000000000 && nanoseconds < now / 100) {
+        CORACLE_BUG("coracle_at_time takes nanoseconds since 1970, but %llu is in a larger unit", (unsigned long long)nanoseconds);
+    }
     FILE *file = coracle_begin_effect(CORACLE_ADD);
     fwrite(&nanoseconds, 8, 1, file);
     coracle_print_call(file, method, arguments);

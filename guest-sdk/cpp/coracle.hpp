@@ -851,6 +851,10 @@ template <auto function> void add_call(const Arguments<function>& arguments) {
 }
 
 template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments) {
+    // Such a time is in 1970, so the timer would fire at once.
+    if (std::uint64_t now = host_time(); time >= now / 2'000'000'000 && time < now / 100) {
+        bug("`at` takes nanoseconds since 1970, but " + std::to_string(time) + " is in a larger unit");
+    }
     begin_effect(Effect::add);
     add_number(running.effects, time);
     add_call<function>(arguments);

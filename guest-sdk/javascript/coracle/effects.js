@@ -95,8 +95,8 @@ export function at(time, method, args) {
     throw new TypeError(`at() expects a Date or milliseconds, not ${String(time)}`);
   }
   const now = Number(running.host?.time() ?? 0) / 1e6;
-  // Such a time is in January 1970, so the timer would fire at once.
-  if (Math.abs(millis * 1000 - now) < now / 10) {
+  // Such a time is in 1970, so the timer would fire at once.
+  if (millis * 1000 >= now / 2 && millis < now / 100) {
     throw new RangeError(`at() takes a Date or milliseconds, but ${millis} looks like seconds`);
   }
   addTimerEffect("at", setTimerHeader(nanoseconds(Math.max(millis, 0), 1e6)), method, args);

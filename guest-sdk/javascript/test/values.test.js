@@ -69,6 +69,7 @@ test("a timer of an earlier SDK is cancelled, but not replaced", () => {
 
 test("at() rejects seconds", () => {
   assert.throws(() => started().act(() => at(Date.now() / 1000 + 60, "ring")), /looks like seconds/);
+  assert.throws(() => started().act(() => at(Date.UTC(2137, 0) / 1000, "ring")), /looks like seconds/);
 });
 
 test("a mistyped field of a result or event is named", () => {

@@ -139,10 +139,10 @@ def setting(time: int, call: bytes) -> bytes:
 
 
 def check_unit(time: float) -> None:
-    """Rejects a number that is within a tenth of the current time in a smaller unit. Its timer would never fire."""
+    """Rejects a number that is a recent or coming time if read in a smaller unit. Its timer would never fire."""
     now = host.environment.time()
     for unit, length in ("milliseconds", 10**6), ("microseconds", 10**3), ("nanoseconds", 1):
-        if time > LAST_SECONDS and abs(time * length - now) < now // 10:
+        if time > LAST_SECONDS and now // 2 < time * length < now * 4:
             raise ValueError(f"`at` takes seconds or a datetime, but {time} looks like {unit}")
 
 

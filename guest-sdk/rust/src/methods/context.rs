@@ -263,16 +263,16 @@ fn encode_call<T>(
     }
 }
 
-/// Panics if `time`, read in a larger unit, is within 10% of the current time. Such a timer would fire immediately.
+/// Panics if `time` is in 1970, but recent or in the future if read in a larger unit. Such a timer would fire at once.
 #[track_caller]
 fn check_unit(time: u64, now: u64) {
     for (unit, length) in [
-        ("seconds", 1_000_000_000),
-        ("milliseconds", 1_000_000),
         ("microseconds", 1_000),
+        ("milliseconds", 1_000_000),
+        ("seconds", 1_000_000_000),
     ] {
         assert!(
-            time.saturating_mul(length).abs_diff(now) >= now / 10 || time >= now / 2,
+            time.saturating_mul(length) < now / 2 || time >= now / 100,
             "`at` takes nanoseconds since the Unix epoch, but {time} looks like {unit}"
         );
     }

@@ -72,6 +72,9 @@ fn a_time_that_would_fire_at_once_by_mistake_is_rejected() {
     let mut alarm = Harness::<Alarm>::new();
     let in_seconds = alarm.call("set_at", [alarm.now() / 1_000_000_000 + 60]);
     assert!(matches!(in_seconds, Err(Failure::Trap(why)) if why.contains("looks like seconds")));
+    let in_a_century = alarm.now() / 1_000_000 + 100 * 365 * 86_400_000;
+    let in_millis = alarm.call("set_at", [in_a_century]);
+    assert!(matches!(in_millis, Err(Failure::Trap(why)) if why.contains("like milliseconds")));
     assert!(alarm.call("set_at", [0]).is_ok());
 }
 
