@@ -46,6 +46,9 @@ const entryWithMethods = (docs, hasTables) => `
   export const machine = start(Machine, name, version, (...it) => dispatcher(...it, host, ${JSON.stringify(docs)}, tables));
 `;
 
+/** Lets coracle/defaults.js read the bundle's constants. esbuild gives them names that no inner scope hides. */
+const EVALUATOR = "globalThis.coracleEvaluate = (coracleSource) => eval(coracleSource); ";
+
 /** Files that are not the author's. */
 const NOT_AUTHORS = /^coracle(\.js$|[/\\])|node_modules/;
 
@@ -120,7 +123,7 @@ async function bundle(hasMethods, source, hasTables = false) {
   const rewritten = withoutAsyncCycles(withClassNames(revealed(code, isAuthors), isAuthors, originalName));
   const reader = hasTables ? variablesReader(code, isAuthors) : "";
   const table = `globalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};`;
-  return [intlData(payload), `${withStrictRequire(rewritten)}${reader}\n${table}\n`];
+  return [intlData(payload), `${EVALUATOR}${withStrictRequire(rewritten)}${reader}\n${table}\n`];
 }
 
 /** What the host gives stays an import, and only if it is used: who imports `caller` gets commands one by one. */

@@ -8,7 +8,7 @@ from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from coracle import Answer, Refused, after, cancel, command, emit, machine, send, timer
+from coracle import Answer, Refused, after, cancel, command, emit, index, machine, query, send, timer
 from coracle.testing import Harness, Network, Trap, answer, upgraded
 
 
@@ -158,3 +158,22 @@ class Upgrades(unittest.TestCase):
                 file.write_text(PETS.replace("VERSION", str(version)))
             output = subprocess.check_output([sys.executable, "-c", UPGRADES], cwd=folder, text=True)
         self.assertEqual(output.splitlines(), ["1 1 1", "2 2 2 2", "0 0 0 0 0"])
+
+
+@machine
+class Indexes:
+    @command
+    def written(self) -> int:
+        return index()
+
+    @query
+    def read(self) -> int:
+        return index()
+
+
+class Batches(unittest.TestCase):
+    def test_consecutive_commands_share_an_index(self):
+        harness = Harness(Indexes)
+        self.assertEqual([harness.written(), harness.written(), harness.read(), harness.written()], [1, 1, 1, 2])
+        harness.advance(1)
+        self.assertEqual(harness.written(), 3)

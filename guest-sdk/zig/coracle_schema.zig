@@ -1,6 +1,7 @@
 //! Collects a machine's methods, and generates the schema that describes them to the host (docs/reference/contract.md).
 
 const std = @import("std");
+const json = @import("coracle_json.zig");
 const Writer = std.Io.Writer;
 
 pub const Kind = enum { command, query, timer };
@@ -69,13 +70,28 @@ pub fn write(comptime Machine: type, writer: *Writer) !void {
             inline for (info.field_names, info.field_types, info.field_attrs, 0..) |name, Field, attributes, at| {
                 const is_optional = comptime attributes.defaultValue(Field) != null;
                 if (at > 0) try writer.writeByte(',');
-                try writer.print("{{\"name\":\"{s}\",\"optional\":{},\"type\":{s}}}", .{ name, is_optional, comptime schemaOf(Field) });
+                try writer.print("{{\"name\":\"{s}\",\"optional\":{},\"type\":{s}", .{ name, is_optional, comptime schemaOf(Field) });
+                // The host uses defaults only to compare timers, which cannot call a query.
+                if (comptime is_optional and method.kind != .query and isScalar(Field)) {
+                    try writer.writeAll(",\"default\":");
+                    try json.writeAnswer(writer, comptime attributes.defaultValue(Field).?);
+                }
+                try writer.writeByte('}');
             }
             try writer.writeByte(']');
         }
         try writer.print(",\"result\":{s}}}", .{comptime schemaOf(Result(function))});
     }
-    try writer.writeAll("]}");
+    try writer.writeAll("],\"timers_by_value\":true}");
+}
+
+/// Returns true for a bool, a number, an enum or a string, each of which may be optional.
+fn isScalar(comptime T: type) bool {
+    return switch (@typeInfo(T)) {
+        .bool, .int, .float, .@"enum" => true,
+        .optional => |info| isScalar(info.child),
+        else => T == []const u8,
+    };
 }
 
 /// Returns the JSON Schema of a simple type. Other types get an empty schema, so only the plugin validates them.

@@ -3,7 +3,7 @@
 import { ANSWER_TYPE } from "./answered.js";
 import { Misfit, isPlain } from "./bare.js";
 import { argumentsReader } from "./commands.js";
-import { literalDefaults } from "./defaults.js";
+import { constantDefaults } from "./defaults.js";
 import { described } from "./described.js";
 import { checkTopic } from "./endings.js";
 import { primitivesTest } from "./generated.js";
@@ -136,7 +136,7 @@ function methodOf(Machine, name, kind, { takes, gives, doc }, where, classes) {
   const { properties, required = [], additionalProperties } = input;
   const isClosed = properties && !additionalProperties && !isOpen;
   // The host uses defaults only to compare timers, which cannot call a query.
-  const defaults = isClosed && kind !== "query" ? literalDefaults(code, type, classes) : undefined;
+  const defaults = isClosed && kind !== "query" ? constantDefaults(code, type, classes) : undefined;
   const params = Object.entries(properties ?? {}).map(([name, type]) => {
     if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is not a valid parameter name: ${EXPECTED_NAME}`);
     if (required.includes(name)) return { name, type };

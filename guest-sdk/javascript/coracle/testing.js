@@ -58,6 +58,8 @@ export class Harness {
   /** @type {bigint} */
   #time;
   #index = 0;
+  /** @type {bigint | undefined} The time of the last call, if that was a command. */
+  #batchTime;
   #timers = new Timers();
   /** @type {{ topic: string, data: unknown }[]} */
   #events = [];
@@ -268,7 +270,9 @@ export class Harness {
    */
   *#run({ name, kind, read, code, answer }, given, caller, timer) {
     const hasEffects = kind !== "query" && this.#definition.hasMethods;
-    if (kind !== "query") this.#index++;
+    // Consecutive commands share an index, as in a batch, so that a test fails if a machine takes it for an id.
+    if (kind !== "query" && (timer || this.#batchTime !== this.#time)) this.#index++;
+    this.#batchTime = kind === "query" || timer ? undefined : this.#time;
     const undos = [checkpoint(this.state), this.#store.checkpoint()];
     const leave = this.#enter(caller, timer, hasEffects);
     let isKept = false;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Answer, Integer, Table, after, cancel, emit, send } from "../coracle.js";
+import { Answer, Integer, Table, after, cancel, emit, index, send } from "../coracle.js";
 import { Harness, Network, Trap, answer } from "../coracle/testing.js";
 
 class Gate {
@@ -116,4 +116,47 @@ test("an async snapshot is rejected instead of being read as empty", () => {
     restore() {}
   }
   assert.throws(() => new Harness(AsyncGate, { from: new Harness(AsyncGate) }), /remove its `async`/);
+});
+
+const MINUTE = 60;
+const TONES = { soft: "soft" };
+
+test("an omitted argument of a timer equals a default that uses constants", () => {
+  class Snooze {
+    static commands = { set: {}, stop: {} };
+    static timers = { ring: { takes: { id: Number, "seconds?": Number, "tone?": String } } };
+    rings = [];
+    set() {
+      after(10, "ring", { id: 1 });
+      after(20, "ring", { id: 1, tone: "loud" });
+    }
+    stop() {
+      cancel("ring", { id: 1, seconds: 300, tone: "soft" });
+    }
+    ring({ seconds = 5 * MINUTE, tone = TONES.soft }) {
+      this.rings.push(`${tone} ${seconds}`);
+    }
+  }
+  const snooze = new Harness(Snooze);
+  snooze.set();
+  snooze.stop();
+  snooze.advance(30);
+  assert.deepEqual(snooze.state.rings, ["loud 300"]);
+});
+
+test("consecutive commands share an index, like a batch", () => {
+  class Indexes {
+    static commands = { written: { gives: Number } };
+    static queries = { read: { gives: Number } };
+    written() {
+      return index();
+    }
+    read() {
+      return index();
+    }
+  }
+  const machine = new Harness(Indexes);
+  assert.deepEqual([machine.written(), machine.written(), machine.read(), machine.written()], [1, 1, 1, 2]);
+  machine.advance(1);
+  assert.equal(machine.written(), 3);
 });

@@ -149,7 +149,7 @@ test("the schema has the known arguments of a method that accepts others too", (
   assert.deepEqual(open_params.properties, { digest: { type: "string", format: "byte" } });
 });
 
-test("the schema has the literal defaults", () => {
+test("the schema has the constant defaults", () => {
   class Note {
     static fieldTypes = { text: String };
     text = "none";
@@ -158,7 +158,7 @@ test("the schema has the literal defaults", () => {
   class Desk {
     static commands = { put: { takes }, write: { takes: Note } };
     static queries = { look: { takes } };
-    put({ a = "x, g = 1", b: renamed = -1_000, c = null, d = Math.PI, e = 'y', f = 1 + 2, g }) {
+    put({ a = "x, g = 1", b: renamed = -1_000, c = null, d = Math.max(1, 2), e = 'y' /* , g = 2 */, f = 1 + 2, g = a }) {
       return [a, renamed, c, d, e, f, g];
     }
     write() {}
@@ -169,7 +169,7 @@ test("the schema has the literal defaults", () => {
   const defaults = hosted(Desk).schema.methods.map(({ params }) =>
     params.filter((param) => "default" in param).map((param) => [param.name, param.default]),
   );
-  assert.deepEqual(defaults, [[["a", "x, g = 1"], ["b", -1000], ["c", null], ["e", "y"]], [["text", "none"]], []]);
+  assert.deepEqual(defaults, [[["a", "x, g = 1"], ["b", -1000], ["c", null], ["e", "y"], ["f", 3]], [["text", "none"]], []]);
 });
 
 test("the schema has the declared types, and calls are held to them", () => {

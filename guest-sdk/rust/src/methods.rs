@@ -21,12 +21,12 @@ mod test_host; // runs such a machine in native unit tests
 
 use std::io::{BufRead, Write};
 
-pub use call::{Call, Failure, Infallible, Returns, Typed, Untyped, wire_name};
+pub use call::{
+    Call, Failure, Infallible, Omitted, Returns, Typed, Unserializable, Untyped, wire_name,
+};
 pub use context::{Context, Delay};
 pub(crate) use dispatch::{apply_frame, query};
 pub use refusal::{Refusal, Wait};
-#[cfg(not(target_family = "wasm"))]
-pub(crate) use schema::default_of;
 pub use schema::schema;
 pub use serde_json::Value as Shape;
 pub use shape::{ordered_shape, shape};
@@ -98,8 +98,8 @@ pub struct Parameter {
     pub shape: fn() -> Shape,
     /// Returns whether the argument may be omitted.
     pub is_optional: fn() -> bool,
-    /// The source text of the parameter's default, or an empty string.
-    pub default_source: &'static str,
+    /// Returns the value of an omitted argument, if that may be omitted and can be serialized.
+    pub default: fn() -> Option<Shape>,
 }
 
 /// A method of the machine `M`.

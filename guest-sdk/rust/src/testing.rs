@@ -37,6 +37,7 @@ pub(crate) mod timer_keys; // decides whether two timers are the same
 mod timers; // the table of timers
 mod upgrade; // simulates upgrades
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -147,9 +148,19 @@ struct World {
     config: BTreeMap<String, String>,
     time: u64,
     index: u64,
+    /// The time of the last call, if that was a command.
+    batch_time: Cell<Option<u64>>,
 }
 
 impl World {
+    /// Gives consecutive commands one index, as in a batch, so that a test fails if a machine takes it for an id.
+    fn begin_change(&mut self, is_timer: bool) {
+        let batch_time = (!is_timer).then_some(self.time);
+        if self.batch_time.replace(batch_time) != batch_time || is_timer {
+            self.index += 1;
+        }
+    }
+
     fn environment(&self, caller: Option<&str>) -> Environment {
         let mut environment = Environment::at(self.time, self.index);
         environment.set_caller(caller);
@@ -187,6 +198,7 @@ impl<M: Machine> Harness<M> {
             config,
             time: now,
             index: 0,
+            batch_time: Cell::default(),
         };
         let store = Store::default();
         store.begin();
@@ -274,6 +286,7 @@ impl<M: Machine> Harness<M> {
     /// Panics if the result is not UTF-8.
     pub fn query(&self, request: impl AsRef<[u8]>) -> Result<String, Failure> {
         let environment = self.world.environment(Some(&self.caller));
+        self.world.batch_time.set(None);
         self.store.enter();
         let answer = catch_panic(|| (M::EXPORTS.query)(&self.state, environment, request.as_ref()));
         answer?.result()
@@ -352,7 +365,7 @@ impl<M: Machine> Harness<M> {
 
     /// Applies a command and records its effects, or rolls it back in the cases where a node would.
     fn run(&mut self, command: &[u8], timer: Option<Firing>) -> Result<String, Failure> {
-        self.world.index += 1;
+        self.world.begin_change(timer.is_some());
         if timer.is_some() {
             self.queues.blocked.remove(command);
         }

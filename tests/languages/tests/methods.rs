@@ -64,3 +64,22 @@ fn a_machine_with_one_apply_does_not_import_methods() {
         assert_eq!(imported, [true, false, false], "{language}");
     }
 }
+
+#[test]
+fn an_omitted_argument_of_a_timer_equals_a_default_that_uses_constants() {
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("defaults");
+    for (language, main) in [
+        ("rust", "src/lib.rs"),
+        ("javascript", "main.js"),
+        ("zig", "main.zig"),
+    ] {
+        let Some(project) = Project::new("snooze", language, "counter") else {
+            continue;
+        };
+        for file in [main, "script.txt"] {
+            let source = sources.join(file.trim_start_matches("src/"));
+            fs::copy(source, project.folder().join(file)).expect("a copy");
+        }
+        succeed(project.coracle(&["test"]));
+    }
+}

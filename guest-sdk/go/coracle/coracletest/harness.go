@@ -44,6 +44,8 @@ type Harness struct {
 	world   native.World
 	timers  timers
 	events  []Event
+	// batchTime is the time of the last call if that was a command, and otherwise 0.
+	batchTime int64
 	// outbox contains the unanswered messages, and sends counts all messages ever sent.
 	outbox []queuedMessage
 	sends  int
@@ -232,7 +234,13 @@ func (h *Harness) run(call string, isQuery bool, timer *pendingTimer) (string, e
 	answer := h.machine.Query
 	if !isQuery {
 		answer = h.machine.Apply
-		h.world.Index++
+		// Consecutive commands share an index, as in a batch, so that a test fails if a machine takes it for an id.
+		if timer != nil || h.batchTime != h.world.Time {
+			h.world.Index++
+		}
+	}
+	if h.batchTime = h.world.Time; isQuery || timer != nil {
+		h.batchTime = 0
 	}
 	world := h.world
 	if world.Caller = h.Caller; timer != nil {

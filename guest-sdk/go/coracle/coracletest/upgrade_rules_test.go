@@ -98,3 +98,21 @@ func TestOnStartKeepsEqualTimersUnlessItCancelsThem(t *testing.T) {
 	h.MustCall("stop", nil)
 	shows(t, "[17s]", delays())
 }
+
+type indexReader struct{}
+
+func (*indexReader) Written() uint64 { return coracle.Index() }
+func (*indexReader) Read() uint64    { return coracle.Index() }
+
+func TestConsecutiveCommandsShareAnIndexLikeABatch(t *testing.T) {
+	h := New(t, func() {
+		r := &indexReader{}
+		coracle.Serve(r, coracle.Command(r.Written), coracle.Query(r.Read))
+	})
+	var indexes []any
+	for _, method := range []string{"written", "written", "read", "written"} {
+		indexes = append(indexes, h.MustCall(method, nil))
+	}
+	h.Advance(time.Second)
+	shows(t, "[1 1 1 2 3]", append(indexes, h.MustCall("written", nil)))
+}

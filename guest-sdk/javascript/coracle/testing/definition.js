@@ -5,15 +5,19 @@ import { answerWriter } from "../answers.js";
 import { Misfit, parseExact } from "../bare.js";
 import { Classes } from "../classes.js";
 import { textReader } from "../commands.js";
+import { scope } from "../defaults.js";
 import { jsonWriter } from "../dispatch.js";
 import { Refusal } from "../endings.js";
 import { hasMethods } from "../kind.js";
 import { declared, wireName } from "../methods.js";
 import { checkedOutput, resultType } from "../outputs.js";
 import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
+import { evaluateNear } from "./privates.js";
 
 /** @import { MachineClass } from "../kind.js" */
 /** @import { Method } from "../methods.js" */
+
+scope.evaluate = evaluateNear;
 
 /**
  * @typedef {object} Callable

@@ -1,4 +1,5 @@
-// Accesses private fields such as `#count` through the Node.js inspector. Plugins use generated accessors instead.
+// Accesses private fields such as `#count`, and the variables of modules, through the Node.js inspector. Plugins use
+// generated code instead.
 
 import { Session } from "node:inspector";
 import { mainGlobal } from "./engine.js";
@@ -43,6 +44,44 @@ export function revealPrivateFields(machine, layout) {
       set: (object, value) => writePrivate(field, [object], [value]),
     });
   }
+}
+
+/**
+ * Evaluates an expression with the variables that a function can see.
+ * @type {(code: Function, source: string) => unknown}
+ */
+export function evaluateNear(code, source) {
+  const names = new Set(source.match(/[A-Za-z_$][\w$]*/g));
+  const exposed = { code, variables: new Map() };
+  if (names.size > 0) {
+    withInspector(exposed, (session) => {
+      /** @type {(method: string, params: object) => any} */
+      const ask = (method, params) => {
+        let answer;
+        session.post(`Runtime.${method}`, params, (_, result) => (answer = result));
+        return answer;
+      };
+      const objectGroup = INSPECTOR_GLOBAL;
+      /** @type {(expression: string) => string} */
+      const idOf = (expression) => ask("evaluate", { expression, objectGroup }).result.objectId;
+      /** @type {(objectId: string) => { result: any[], internalProperties: any[] }} */
+      const membersOf = (objectId) => ask("getProperties", { objectId, ownProperties: true });
+      const { internalProperties } = membersOf(idOf(`${INSPECTOR_GLOBAL}.code`));
+      const scopes = membersOf(internalProperties.find(({ name }) => name === "[[Scopes]]").value.objectId).result;
+      const local = scopes.filter(({ value }) => value?.objectId && value.description !== "Global");
+      // An inner scope comes first, and hides the outer ones.
+      for (const { name, value } of local.reverse().flatMap(({ value }) => membersOf(value.objectId).result)) {
+        if (!names.has(name) || !value) continue;
+        ask("callFunctionOn", {
+          objectId: idOf(INSPECTOR_GLOBAL),
+          functionDeclaration: "function (name, value) { this.variables.set(name, value); }",
+          arguments: [{ value: name }, value],
+        });
+      }
+      ask("releaseObjectGroup", { objectGroup });
+    });
+  }
+  return new Function(...exposed.variables.keys(), `"use strict"; return ${source}`)(...exposed.variables.values());
 }
 
 /** @type {(prototype: object | null) => boolean} */

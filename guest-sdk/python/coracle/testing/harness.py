@@ -80,6 +80,8 @@ class Harness(Generic[M]):
         if not 0 < self._time <= LAST:
             raise ValueError(f"a machine cannot begin at {now!r}: expected a datetime or a Unix time after 1970")
         self._index = 0
+        # The time of the last call, if that was a command.
+        self._batch_time: int | None = None
         self._timers = Timers()
         self._outbox = Outbox()
         self._successors: dict[type, type] = {}
@@ -252,7 +254,7 @@ class Harness(Generic[M]):
             check_output(method.result, result, "result")
             return result_json(result)
 
-        result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY)
+        result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY, is_timer=timer is not None)
         # A node repeats these methods after every upgrade, so they add no timer if an equal timer already exists.
         existing = {*self._timers.all} if method.name in START_CALLS else set()
         for effect in effects:
@@ -280,7 +282,7 @@ class Harness(Generic[M]):
             return result if type(result) is bytes else to_json(result)
 
         call = partial(handler(answer, self._definition.messages[name == "query"]), self.state, data)
-        result = self._attempt(name, call, self.caller, is_query=name == "query")
+        result = self._attempt(name, call, self.caller, is_query=name == "query", is_timer=False)
         if is_raw:
             return result
         form: Form = catalog.any
@@ -288,9 +290,11 @@ class Harness(Generic[M]):
             form = catalog.of_type(layouts.annotations_of(function).get("return", Any), function)
         return typed(form, result)
 
-    def _attempt(self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool) -> T:
+    def _attempt(self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool, is_timer: bool) -> T:
         """Runs a call, and undoes the changes that a node would discard, including all changes by a query."""
-        self._index += not is_query
+        # Consecutive commands share an index, as in a batch, so that a test fails if a machine takes it for an id.
+        self._index += not is_query and (is_timer or self._batch_time != self._time)
+        self._batch_time = None if is_query or is_timer else self._time
         undo = checkpoint(self.state)
         self._store.begin(may_write=not is_query)
         is_kept = False

@@ -11,6 +11,9 @@ use super::{
 };
 use crate::json::{self, Arguments, Writer};
 
+/// The longest default that the schema declares, in bytes of JSON.
+const MAX_DEFAULT_BYTES: usize = 1024;
+
 /// The reason that a call failed.
 #[derive(Debug)]
 pub enum Failure {
@@ -200,3 +203,27 @@ pub trait Untyped: Sized {
 }
 
 impl<T> Untyped for Typed<T> {}
+
+/// The default of a parameter, which the host needs to compare timers.
+#[derive(Debug)]
+pub struct Omitted<T>(pub T);
+
+impl<T: Serialize> Omitted<T> {
+    /// Returns the value as a timer would spell it.
+    pub fn json(self) -> Option<Shape> {
+        let mut json = Vec::new();
+        Writer::answer(&self.0, &mut json).ok()?;
+        // A long default would take the room of the types in the schema.
+        serde_json::from_slice(Some(&json).filter(|json| json.len() <= MAX_DEFAULT_BYTES)?).ok()
+    }
+}
+
+/// The fallback for types without `Serialize`.
+pub trait Unserializable: Sized {
+    /// Returns no value.
+    fn json(self) -> Option<Shape> {
+        None
+    }
+}
+
+impl<T> Unserializable for Omitted<T> {}

@@ -45,8 +45,8 @@
 ///
 /// - Clients can call a `#[command]` or a `#[query]`. Timers can call a `#[command]` or a `#[timer]`. Other functions
 ///   are ordinary helpers. Put generic helpers in an `impl` block outside the macro.
-/// - An argument may be omitted if its parameter is an `Option` or has `= default`. The last parameter may be `context:
-///   &Context`.
+/// - An argument may be omitted if its parameter is an `Option` or has `= default`. A default cannot use another
+///   parameter, because it is also evaluated for the schema. The last parameter may be `context: &Context`.
 /// - A method returns a value, or a `Result` whose error converts into a [`Refusal`](crate::Refusal). A refusal rolls
 ///   back the command.
 /// - The schema is derived from each type's `Deserialize` implementation. A result without that trait has the type
@@ -131,7 +131,7 @@ macro_rules! methods {
 
         const _: () = {
             #[allow(unused_imports, reason = "which trait is used depends on the machine's types")]
-            use $crate::methods::{Infallible as _, NoTable as _, Untyped as _};
+            use $crate::methods::{Infallible as _, NoTable as _, Unserializable as _, Untyped as _};
 
             impl $crate::methods::Methods for $machine {
                 const NAME: &'static str = env!("CARGO_PKG_NAME");
@@ -258,7 +258,7 @@ macro_rules! method {
                     name: $crate::methods::wire_name(stringify!($parameter)),
                     shape: || $crate::methods::ordered_shape::<$Type>(),
                     is_optional: || $crate::method!(@optional $Type, $($default)?),
-                    default_source: stringify!($($default)?),
+                    default: || $crate::method!(@default $Type, $($default)?),
                 }),*],
                 result: || $crate::method!(@returns $Result).success().shape(),
             },
@@ -285,6 +285,8 @@ macro_rules! method {
 
     (@optional $Type:ty,) => { $crate::methods::Call::is_option::<$Type>() };
     (@optional $Type:ty, $default:expr) => { true };
+    (@default $Type:ty,) => { $crate::methods::Call::is_option::<$Type>().then_some($crate::methods::Shape::Null) };
+    (@default $Type:ty, $default:expr) => { $crate::methods::Omitted::<$Type>($default).json() };
     (@absent $call:ident $name:ident) => { $call.absent($crate::methods::wire_name(stringify!($name)))? };
     (@absent $call:ident $name:ident $default:expr) => { $default };
     (@returns []) => { $crate::method!(@returns [()]) };

@@ -75,37 +75,8 @@ fn parameter(parameter: &Parameter, kind: Kind) -> Shape {
         described["optional"] = true.into();
     }
     // The host uses defaults only to compare timers, which cannot call a query.
-    if let Some(default) = default_of(parameter).filter(|_| kind != Kind::Query) {
+    if let Some(default) = (kind != Kind::Query).then(parameter.default).flatten() {
         described["default"] = default;
     }
     described
-}
-
-/// Returns the value of an omitted argument if that is `None` or a literal. Reads the source text, because evaluating
-/// an expression could have side effects.
-pub(crate) fn default_of(parameter: &Parameter) -> Option<Shape> {
-    let source = parameter.default_source;
-    if matches!(source, "" | "None") {
-        return (parameter.is_optional)().then_some(Shape::Null);
-    }
-    let parts = Vec::from_iter(source.split('"'));
-    if let [before, text, after] = parts[..] {
-        let conversion = [before, after].concat().replace(' ', "");
-        let keeps_text = matches!(
-            conversion.as_str(),
-            "" | ".into()" | ".to_owned()" | ".to_string()" | "String::from()"
-        );
-        return (keeps_text && !text.contains('\\')).then(|| text.into());
-    }
-    if let Ok(flag) = source.parse::<bool>() {
-        return Some(flag.into());
-    }
-    let digits = source.replace(['_', ' '], "");
-    let number = digits.strip_suffix(".0").unwrap_or(&digits);
-    if let Ok(integer) = number.parse::<i64>() {
-        return Some(integer.into());
-    }
-    let float = number.parse::<f64>().ok()?;
-    // The host would round a longer number.
-    (float.abs() < 1e15).then(|| float.into())
 }

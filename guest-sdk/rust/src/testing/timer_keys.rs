@@ -4,7 +4,7 @@ use super::timers::method_of;
 use super::{Value, json, parsed};
 use crate::json::instant;
 use crate::methods::native::Effect;
-use crate::methods::{Shape, Signature, default_of};
+use crate::methods::{Shape, Signature};
 
 /// Returns the pending timers whose arguments equal those of the timer that `effect` cancels.
 pub(crate) fn equal_timers<'a>(
@@ -22,7 +22,7 @@ pub(crate) fn equal_timers<'a>(
         .flat_map(|signature| signature.params);
     let defaults = params
         .clone()
-        .filter_map(|param| Some((param.name, default_of(param)?)));
+        .filter_map(|param| Some((param.name, (param.default)()?)));
     let defaults = Vec::from_iter(defaults);
     let properties: Shape = params.map(|param| (param.name, (param.shape)())).collect();
     let described = properties.to_string();

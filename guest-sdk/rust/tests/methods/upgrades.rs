@@ -148,3 +148,80 @@ fn on_start_keeps_equal_timers_unless_it_cancels_them() -> Result<(), Failure> {
     assert_eq!(seconds(&alarm), [17]);
     Ok(())
 }
+
+const MINUTE: u64 = 60;
+
+#[derive(serde::Serialize, serde::Deserialize)]
+enum Tone {
+    Soft,
+    Loud,
+}
+
+#[derive(serde::Deserialize)]
+struct ReadOnly(u8);
+
+methods! {
+    struct Snooze { rings: u64 }
+
+    impl Snooze {
+        #[command]
+        fn set(&mut self, context: &Context) {
+            context.after(10, "ring", (1,));
+            context.after(20, "ring", (1, 300, Tone::Loud));
+        }
+
+        #[command]
+        fn stop(&mut self, context: &Context) {
+            context.cancel("ring", (1, 300, Tone::Soft, 2.0));
+        }
+
+        #[timer]
+        fn ring(
+            &mut self,
+            id: u8,
+            seconds: u64 = 5 * MINUTE,
+            _tone: Tone = Tone::Soft,
+            _volume: f64 = 2.0,
+            extra: ReadOnly = ReadOnly(1),
+        ) {
+            self.rings += seconds + u64::from(id + extra.0);
+        }
+    }
+}
+
+#[test]
+fn an_omitted_argument_equals_a_default_that_is_an_expression() -> Result<(), Failure> {
+    let mut snooze = Harness::<Snooze>::new();
+    snooze.call("set", ())?;
+    snooze.call("stop", ())?;
+    let due = Vec::from_iter(snooze.timers().iter().map(|timer| timer.due - snooze.now()));
+    assert_eq!(due, [20_000_000_000]);
+    Ok(())
+}
+
+methods! {
+    struct Indexes {}
+
+    impl Indexes {
+        #[command]
+        fn written(&mut self, context: &Context) -> u64 {
+            context.index()
+        }
+
+        #[query]
+        fn read(&self, context: &Context) -> u64 {
+            context.index()
+        }
+    }
+}
+
+#[test]
+fn consecutive_commands_share_an_index_like_a_batch() -> Result<(), Failure> {
+    let mut machine = Harness::<Indexes>::new();
+    for (method, index) in [("written", 1), ("written", 1), ("read", 1), ("written", 2)] {
+        assert_eq!(machine.call(method, ())?, index, "{method}");
+    }
+    machine.advance(1)?;
+    assert_eq!(machine.call("written", ())?, 3);
+    Ok(())
+}
