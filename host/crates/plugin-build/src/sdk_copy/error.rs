@@ -20,8 +20,9 @@ pub enum SdkError {
     #[error(
         "nothing was updated, because setting a timer no longer replaces a pending timer with the same method and \
          arguments. Both timers now fire. Review these lines:\n  {}\n\
-         Where a call reschedules a timer, as when a lease is renewed, cancel that timer before the call. Timers that \
-         `on_start` or `on_members` sets need no change. Then run `coracle sdk update --timers-reviewed`.",
+         Where a call reschedules a timer, as when a lease is renewed or a periodic job continues, cancel that timer \
+         before the call. Timers that `on_start` or `on_members` sets need no change. Then run \
+         `coracle sdk update --timers-reviewed`.",
         .0.join("\n  ")
     )]
     Timers(Vec<String>),
