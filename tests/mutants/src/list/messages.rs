@@ -25,11 +25,11 @@ macro_rules! mutants_with_messages {
         RefusedAnswerVanishes "refused-answer-vanishes"
             "An answer is used up although its method refuses."
             "host/crates/driver/src/fsm/host_state.rs":
-                "link.is_some() && !is_ok" => "false"
+                "stays_dormant || refusal.is_some()" => "awaited.is_some() || refusal.is_some()"
         FullQueueLosesTimer "full-queue-loses-timer"
             "A timer is used up that finds its queue full."
             "host/crates/driver/src/fsm/host_state.rs":
-                "awaited.is_some()" => "false"
+                "stays_dormant || refusal.is_some()" => "(link.is_some() && !is_ok) || refusal.is_some()"
         RoomWakesNobody "room-wakes-nobody"
             "A command that waits for room on a link is not woken."
             "host/crates/driver/src/fsm/replicated.rs":
