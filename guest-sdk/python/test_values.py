@@ -181,6 +181,8 @@ class Values(unittest.TestCase):
     def test_at_rejects_other_units(self):
         with self.assertRaisesRegex(Trap, "looks like nanoseconds"):
             self.act(lambda books: at(time.time_ns(), books.remind, 5))
+        with self.assertRaisesRegex(Trap, "looks like milliseconds"):
+            self.act(lambda books: at((time.time() + 30 * 365 * 86400) * 1000, books.remind, 5))
 
     def test_at_rejects_a_duration(self) -> None:
         with self.assertRaisesRegex(Trap, "not a timedelta: use `after`"):

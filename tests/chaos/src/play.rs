@@ -319,10 +319,19 @@ fn act(scenario: &Scenario, seed: u64, run: &mut Run) -> Result<(), Failure> {
 }
 
 pub(crate) fn create_fsm(run: &mut Run, name: &str, plugin: &str) -> Result<(), Failure> {
+    create_fsm_with(run, name, plugin, &[])
+}
+
+pub(crate) fn create_fsm_with(
+    run: &mut Run,
+    name: &str,
+    plugin: &str,
+    flags: &[&str],
+) -> Result<(), Failure> {
     let path = run.plugin(plugin);
     run.eventually("the fsm to be created", |run| {
         let path = path.to_string_lossy();
-        let arguments = ["fsm", "create", name, &path];
+        let arguments = [&["fsm", "create", name, &path], flags].concat();
         match run.cluster.coracle(&arguments) {
             Ok(_) => Ok(()),
             // A second try after a lost answer.

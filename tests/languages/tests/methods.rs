@@ -83,3 +83,23 @@ fn an_omitted_argument_of_a_timer_equals_a_default_that_uses_constants() {
         succeed(project.coracle(&["test"]));
     }
 }
+
+#[test]
+fn c_and_cpp_refuse_a_time_in_seconds() {
+    for (language, delay, time) in [
+        ("c", "coracle_after(delay,", "coracle_at_time(2e9 + delay,"),
+        (
+            "cpp",
+            "after<&Reminder::ring>(request.seconds,",
+            "at<&Reminder::ring>(2'000'000'000 + request.seconds,",
+        ),
+    ] {
+        let Some(project) = scripted("early", language, "methods") else {
+            continue;
+        };
+        project.edit(&format!("main.{language}"), delay, time);
+        let tested = project.coracle(&["test"]);
+        let said = String::from_utf8_lossy(&tested.stdout);
+        assert!(said.contains("is in a larger unit"), "{tested:?}");
+    }
+}

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    LIFECYCLE_METHODS, Refusal, Shape, Signature, listed, ordered_shape, trace, truncate_name,
+    LIFECYCLE_METHODS, Refusal, Shape, Signature, listed, ordered_shape, timer, trace,
+    truncate_name,
 };
 use crate::json::{self, Arguments, Writer};
 
@@ -214,7 +215,8 @@ impl<T: Serialize> Omitted<T> {
         let mut json = Vec::new();
         Writer::answer(&self.0, &mut json).ok()?;
         // A long default would take the room of the types in the schema.
-        serde_json::from_slice(Some(&json).filter(|json| json.len() <= MAX_DEFAULT_BYTES)?).ok()
+        let json = timer::canonical(&json).filter(|json| json.len() <= MAX_DEFAULT_BYTES)?;
+        serde_json::from_slice(&json).ok()
     }
 }
 

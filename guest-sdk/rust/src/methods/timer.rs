@@ -124,6 +124,15 @@ fn encode_command(name: &str, mut named: Value) -> Result<Vec<u8>, String> {
     Ok(command)
 }
 
+/// Returns the JSON of one argument as a timer spells it.
+pub(super) fn canonical(json: &[u8]) -> Option<Vec<u8>> {
+    let text = String::from_utf8_lossy(json);
+    let mut value = Reader::new(&text, Dialect::Command).all().ok()?;
+    make_canonical(&mut value);
+    let mut out = Vec::new();
+    Writer::answer(&value, &mut out).ok().map(|()| out)
+}
+
 fn check<M>(method: &'static Method<M>, arguments: &str) -> Result<Box<Spans>, String> {
     let mut call = Call::new(&method.signature, arguments);
     *call.arguments.spans() = Some(Box::default());

@@ -157,7 +157,9 @@ fn settled(run: &mut Run, client: &Client) -> Result<Audit, Failure> {
 
 /// Creates the archive and the links that are missing.
 fn link_all(run: &mut Run) -> Result<(), Failure> {
-    crate::play::create_fsm(run, ARCHIVE, "teller")?;
+    // The log starts as that of a restored fsm does. A restore would refuse to overwrite a mere namesake.
+    let like_restored = ["--index-above", "3000000000000000"];
+    crate::play::create_fsm_with(run, ARCHIVE, "teller", &like_restored)?;
     for (branch, other) in BRANCHES.into_iter().zip(BRANCHES.into_iter().rev()) {
         order(run, &["fsm", "link", branch, NEXT, "--to", other])?;
         order(run, &["fsm", "link", branch, REPORTS, "--to", ARCHIVE])?;

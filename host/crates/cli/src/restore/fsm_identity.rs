@@ -34,8 +34,8 @@ pub(super) async fn check(client: &Client, saved: &Saved, jobs: &[Job<'_>]) -> R
                 "nothing was restored: the backup has another fsm that was once called {name}"
             );
             return Err(Failure::other(text).hint(&format!(
-                "if the present {name} and its tokens may have that data, restore it with \
-                 `--id {} --fsm {name} --as {name} --replace`",
+                "remove the present {name} and repeat the restore; or, if its tokens may read the saved data, \
+                 overwrite it with `--id {} --fsm {name} --as {name} --replace`",
                 printable(&saved.id)
             )));
         }

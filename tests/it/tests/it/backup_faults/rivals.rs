@@ -109,7 +109,9 @@ fn a_restore_without_operations_does_not_overwrite_a_recreated_fsm() {
     cluster.stop(3);
     cluster.wait_for_leader();
     for step in ["after POST /v1/operations", BEFORE_RESTORE] {
-        recreate_during(&cluster, "restore saved --fsm diary --replace", step);
+        // Each round leaves another fsm under the name, which `--as` accepts as the target.
+        let line = "restore saved --fsm diary --as diary --replace";
+        recreate_during(&cluster, line, step);
     }
     recreate_during(&cluster, "snapshot restore diary file", BEFORE_RESTORE);
     for line in [
