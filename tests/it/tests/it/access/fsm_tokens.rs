@@ -39,7 +39,8 @@ fn a_reused_name_does_not_revive_a_token_but_a_restore_does() {
     ok(&cluster, "backup later");
     // The first of these restores is a mistake, which the second repairs.
     for backup in ["saved", "later"] {
-        ok(&cluster, &format!("restore {backup} --replace"));
+        let line = format!("restore {backup} --fsm kv --as kv --replace");
+        ok(&cluster, &line);
         check_ended(&cluster, &token);
     }
 
