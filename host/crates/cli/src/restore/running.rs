@@ -109,7 +109,9 @@ impl Options {
             .iter()
             .filter(|job| job.result == Step::Failed && job.existing.is_none())
         {
-            let (plugin, choice) = (job.saved.plugin().to_string(), job.choice());
+            // The hint creates a new fsm under the name, which gets the saved data only with `--as`.
+            let choice = format!("--fsm {} --as {}", job.saved_as, job.fsm);
+            let plugin = job.saved.plugin().to_string();
             for failure in &mut failures {
                 failure.advise_creating(job.fsm, &plugin, &choice);
             }
