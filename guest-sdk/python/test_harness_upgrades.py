@@ -8,7 +8,19 @@ from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from coracle import Answer, Refused, after, cancel, command, emit, index, machine, query, send, timer
+from coracle import (
+    Answer,
+    Refused,
+    after,
+    cancel,
+    command,
+    emit,
+    index,
+    machine,
+    query,
+    send,
+    timer,
+)
 from coracle.testing import Harness, Network, Trap, answer, upgraded
 
 
